@@ -21,7 +21,7 @@ impl Addresses {
         self.0.is_empty()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&String, &Vec<MachineAddress>)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&String, &Vec<MachineAddress>)> {
         self.0.iter()
     }
 }

@@ -1,5 +1,4 @@
-//! Whether an account may log on. Windows needs a token of the sender for its access check (MS-MQQB 3.1.5.8.3), and the
-//! domain issues none for an account that may not (MS-KILE 3.3.5.7.1).
+//! Whether an account may log on. The conditions are those under which a domain revokes a client (MS-KILE 3.3.5.7.1).
 
 /// What a directory knows about the right of an account to log on.
 #[derive(Clone, Debug)]

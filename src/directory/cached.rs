@@ -25,6 +25,7 @@ use tokio::sync::{Semaphore, watch};
 
 use super::{
     AccountState, Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User,
+    UserDetail, UserKey, UserQuery,
 };
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, SenderId, Sid};
@@ -35,10 +36,13 @@ use crate::net::Clock;
 pub struct CachedDirectory {
     behind: Arc<dyn Directory>,
     account_states: Arc<LookupCache<SenderId, AccountState>>,
-    users_by_sid: Arc<LookupCache<Sid, User>>,
-    users_by_certificate: Arc<LookupCache<CertificateDigest, User>>,
+    users_by_sid: Arc<LookupCache<UserQuery, User>>,
+    users_by_certificate: Arc<LookupCache<UserQuery, User>>,
     machines_by_guid: Arc<LookupCache<Guid, Machine>>,
     machines_by_name: Arc<LookupCache<String, Machine>>,
+    machines_by_queue: Arc<LookupCache<Guid, Machine>>,
+    /// Has no entry for a machine that the reachable domains lack.
+    possible_machines: Arc<LookupCache<String, ()>>,
     queues_by_guid: Arc<LookupCache<Guid, Queue>>,
     queues_by_path: Arc<LookupCache<String, Queue>>,
 }
@@ -52,6 +56,12 @@ pub struct CacheCounts {
     pub misses: u64,
     /// Lookups sent to the underlying directory.
     pub lookups: u64,
+}
+
+impl CacheCounts {
+    const fn plus(self, other: Self) -> Self {
+        Self { hits: self.hits + other.hits, misses: self.misses + other.misses, lookups: self.lookups + other.lookups }
+    }
 }
 
 /// Cache counters for each kind of directory lookup.
@@ -84,11 +94,7 @@ impl CacheReport {
         } = self;
         let all =
             [users_by_sid, users_by_certificate, machines_by_guid, machines_by_name, queues_by_guid, queues_by_path];
-        all.iter().fold(CacheCounts::default(), |sum, counts| CacheCounts {
-            hits: sum.hits + counts.hits,
-            misses: sum.misses + counts.misses,
-            lookups: sum.lookups + counts.lookups,
-        })
+        all.iter().fold(CacheCounts::default(), |sum, counts| sum.plus(**counts))
     }
 }
 
@@ -125,6 +131,8 @@ impl CachedDirectory {
             users_by_certificate: Arc::new(LookupCache::new(lifetime, clock, &users)),
             machines_by_guid: Arc::new(LookupCache::new(lifetime, clock, &machines)),
             machines_by_name: Arc::new(LookupCache::new(lifetime, clock, &machines)),
+            machines_by_queue: Arc::new(LookupCache::new(lifetime, clock, &queues)),
+            possible_machines: Arc::new(LookupCache::new(BACKOFF.first, clock, &machines)),
             queues_by_guid: Arc::new(LookupCache::new(lifetime, clock, &queues)),
             queues_by_path: Arc::new(LookupCache::new(lifetime, clock, &queues)),
         }
@@ -137,6 +145,8 @@ impl CachedDirectory {
         self.users_by_certificate.forget();
         self.machines_by_guid.forget();
         self.machines_by_name.forget();
+        self.machines_by_queue.forget();
+        self.possible_machines.forget();
         self.queues_by_guid.forget();
         self.queues_by_path.forget();
     }
@@ -148,7 +158,7 @@ impl CachedDirectory {
             users_by_certificate: self.users_by_certificate.counts(),
             machines_by_guid: self.machines_by_guid.counts(),
             machines_by_name: self.machines_by_name.counts(),
-            queues_by_guid: self.queues_by_guid.counts(),
+            queues_by_guid: self.queues_by_guid.counts().plus(self.machines_by_queue.counts()),
             queues_by_path: self.queues_by_path.counts(),
         }
     }
@@ -228,11 +238,23 @@ impl Directory for CachedDirectory {
     }
 
     fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
-        Box::pin(self.user(sid, Freshness::Kept))
+        Box::pin(self.user(UserQuery::by_sid(sid, UserDetail::All), Freshness::Kept))
     }
 
     fn user_by_sid_anew<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
-        Box::pin(self.user(sid, Freshness::New))
+        Box::pin(self.user(UserQuery::by_sid(sid, UserDetail::All), Freshness::New))
+    }
+
+    fn user_for<'a>(&'a self, query: &'a UserQuery, anew: bool) -> BoxFuture<'a, Answer<User>> {
+        Box::pin(self.user(query.clone(), if anew { Freshness::New } else { Freshness::Kept }))
+    }
+
+    fn lacks_machine<'a>(&'a self, name: &'a str) -> BoxFuture<'a, bool> {
+        let ask = |behind: Arc<dyn Directory>, name: String| -> BoxFuture<'static, _> {
+            Box::pin(async move { Ok((!behind.lacks_machine(&name).await).then(Arc::default)) })
+        };
+        let answer = self.answer(&self.possible_machines, name.to_lowercase(), Freshness::Kept, ask);
+        Box::pin(async { answer.await == Ok(None) })
     }
 
     fn account_state<'a>(&'a self, sender: &'a SenderId, anew: bool) -> BoxFuture<'a, Answer<AccountState>> {
@@ -244,10 +266,7 @@ impl Directory for CachedDirectory {
     }
 
     fn user_by_certificate(&self, digest: CertificateDigest) -> BoxFuture<'_, Answer<User>> {
-        let ask = |behind: Arc<dyn Directory>, digest| -> BoxFuture<'static, _> {
-            Box::pin(async move { behind.user_by_certificate(digest).await })
-        };
-        Box::pin(self.answer(&self.users_by_certificate, digest, Freshness::Kept, ask))
+        Box::pin(self.user(UserQuery::by_certificate(digest, UserDetail::All), Freshness::Kept))
     }
 
     fn machine_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {
@@ -263,6 +282,13 @@ impl Directory for CachedDirectory {
             Box::pin(async move { behind.machine_by_name(&name).await })
         };
         Box::pin(self.answer(&self.machines_by_name, name.to_lowercase(), Freshness::Kept, ask))
+    }
+
+    fn machine_of_queue(&self, queue: Guid) -> BoxFuture<'_, Answer<Machine>> {
+        let ask = |behind: Arc<dyn Directory>, queue| -> BoxFuture<'static, _> {
+            Box::pin(async move { behind.machine_of_queue(queue).await })
+        };
+        Box::pin(self.answer(&self.machines_by_queue, queue, Freshness::Kept, ask))
     }
 
     fn queue_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Queue>> {
@@ -282,11 +308,15 @@ impl Directory for CachedDirectory {
 }
 
 impl CachedDirectory {
-    async fn user(&self, sid: &Sid, wanted: Freshness) -> Answer<User> {
-        let ask = |behind: Arc<dyn Directory>, sid: Sid| -> BoxFuture<'static, _> {
-            Box::pin(async move { behind.user_by_sid(&sid).await })
+    async fn user(&self, query: UserQuery, wanted: Freshness) -> Answer<User> {
+        let ask = |behind: Arc<dyn Directory>, query: UserQuery| -> BoxFuture<'static, _> {
+            Box::pin(async move { behind.user_for(&query, false).await })
         };
-        self.answer(&self.users_by_sid, sid.clone(), wanted, ask).await
+        let cache = match query.key {
+            UserKey::Sid(_) => &self.users_by_sid,
+            UserKey::Certificate(_) => &self.users_by_certificate,
+        };
+        self.answer(cache, query, wanted, ask).await
     }
 
     async fn machine(&self, guid: Guid, wanted: Freshness) -> Answer<Machine> {

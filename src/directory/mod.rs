@@ -23,6 +23,7 @@ pub mod published;
 pub mod registration;
 mod registration_status;
 mod remedy;
+mod user_query;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -40,6 +41,8 @@ pub use entries::{
 pub use health::{DirectoryHealth, Reachability};
 pub use registration_status::RegistrationStatus;
 pub(crate) use remedy::{remedy_for_unknown_destination, remedy_for_unknown_machine};
+pub use user_query::UserQuery;
+pub(crate) use user_query::{UserDetail, UserKey};
 
 #[doc(hidden)]
 pub use crate::compat::names::directory::*;
@@ -109,9 +112,50 @@ pub trait Directory: Send + Sync + fmt::Debug {
         Box::pin(async { Ok(None) })
     }
 
+    /// Looks up a user, but may leave out the groups and names that `query` does not need. `anew` refreshes a cached
+    /// result. The default returns the whole entry.
+    fn user_for<'a>(&'a self, query: &'a UserQuery, anew: bool) -> BoxFuture<'a, Answer<User>> {
+        match &query.key {
+            UserKey::Sid(sid) if anew => self.user_by_sid_anew(sid),
+            UserKey::Sid(sid) => self.user_by_sid(sid),
+            UserKey::Certificate(digest) => self.user_by_certificate(*digest),
+        }
+    }
+
+    /// Looks up the machine that has the queue of a `PUBLIC=guid` format name.
+    fn machine_of_queue(&self, queue: Guid) -> BoxFuture<'_, Answer<Machine>> {
+        Box::pin(async move {
+            let Some(queue) = self.queue_by_guid(queue).await? else { return Ok(None) };
+            self.machine_by_name(&queue.path.machine).await
+        })
+    }
+
+    /// Returns whether the bridge's own domain has answered, and neither that nor another reachable one has a machine
+    /// of this name. After a failed lookup, it tells an outage of the directory from one of a domain that may not matter.
+    fn lacks_machine<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async { false })
+    }
+
     /// Returns all names by which access lists may refer to a user's groups, with and without the domain.
     fn names_of_groups<'a>(&self, user: &'a User) -> Cow<'a, [String]> {
         Cow::Borrowed(&user.groups)
+    }
+}
+
+/// Looks up a machine that need not be in the directory, such as the bridge itself or one in a workgroup. Another domain
+/// that does not answer counts as not having it.
+pub(crate) async fn optional_machine(directory: &dyn Directory, name: &str) -> Answer<Machine> {
+    match directory.machine_by_name(name).await {
+        Err(_) if directory.lacks_machine(name).await => Ok(None),
+        answer => answer,
+    }
+}
+
+/// Like [`optional_machine`], for a queue.
+pub(crate) async fn optional_queue(directory: &dyn Directory, path: &PathName) -> Answer<Queue> {
+    match directory.queue_by_path(path).await {
+        Err(_) if directory.lacks_machine(&path.machine).await => Ok(None),
+        answer => answer,
     }
 }
 

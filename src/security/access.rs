@@ -5,7 +5,7 @@ use std::fmt;
 use crate::mqqb::wire::{SenderId, Sid};
 
 /// The ordered list of who may send to a queue. The first matching entry decides; without a match, access is denied.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct AccessList {
     entries: Vec<AccessEntry>,
     /// If set, the list could not be parsed for this reason, and denies all senders.
@@ -13,7 +13,7 @@ pub struct AccessList {
 }
 
 /// One entry of an access list.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AccessEntry {
     /// Allow or deny.
     pub access: Access,
@@ -22,7 +22,7 @@ pub struct AccessEntry {
 }
 
 /// The effect of an access list entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Access {
     /// Accepts the message.
     Allow,
@@ -31,7 +31,7 @@ pub enum Access {
 }
 
 /// The senders that an access list entry applies to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Trustee {
     /// All senders, including those without a sender ID.
     Everyone,
@@ -143,6 +143,19 @@ impl AccessList {
         }
     }
 
+    /// Returns whether the list admits every sender, so that it does not matter who that is.
+    pub(crate) fn is_open(&self) -> bool {
+        self.permit_without_sid(Trustee::is_everyone, AccessDenied::NotAllowed).is_ok()
+    }
+
+    /// Returns whether the decision about a user stands, whatever further groups or name it turns out to have.
+    pub(crate) fn is_decided(&self, sid: &Sid, name: Option<&str>, groups: Groups<'_>) -> bool {
+        let deciding = self.entries.iter().position(|entry| entry.trustee.concerns(sid, name, groups));
+        let (before, rest) = self.entries.split_at(deciding.unwrap_or(self.entries.len()));
+        let access = rest.first().map_or(Access::Deny, |entry| entry.access);
+        before.iter().all(|entry| entry.access == access || entry.trustee.is_placeholder())
+    }
+
     fn permit_without_sid(
         &self,
         concerns: impl Fn(&Trustee) -> bool,
@@ -176,6 +189,11 @@ impl Trustee {
                     || (trustee.as_wire()[..] == AUTHENTICATED_USERS && is_authenticated(sid))
             }
         }
+    }
+
+    /// Returns whether it stands for all senders or all authenticated ones, and not for an account or a group.
+    pub(crate) fn is_general(&self) -> bool {
+        self.is_everyone() || matches!(self, Self::Sid(sid) if sid.as_wire()[..] == AUTHENTICATED_USERS)
     }
 
     fn is_everyone(&self) -> bool {
@@ -254,4 +272,28 @@ fn is_authenticated(sid: &Sid) -> bool {
 
 fn same_name(a: &str, b: &str) -> bool {
     a.chars().flat_map(char::to_lowercase).eq(b.chars().flat_map(char::to_lowercase))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_is_decided_exactly_when_no_further_group_could_change_its_result() {
+        let sid = |rid: u32| format!("S-1-5-21-1-2-3-{rid}").parse::<Sid>().unwrap();
+        let user = sid(1);
+        let trustees = [Trustee::Everyone, Trustee::Sid(sid(1)), Trustee::Sid(sid(2)), Trustee::Sid(sid(3))];
+        let entries = [Access::Allow, Access::Deny]
+            .map(|access| trustees.clone().map(|trustee| AccessEntry { access, trustee }))
+            .concat();
+        for first in &entries {
+            for second in entries.iter().filter(|second| second.trustee != first.trustee) {
+                let list = AccessList::new([first.clone(), second.clone()]);
+                let permits =
+                    |sids: &[Sid]| list.permit(&SenderId::Sid(user.clone()), Groups { names: &[], sids }).is_ok();
+                let is_fixed = [sid(2), sid(3)].into_iter().all(|group| permits(&[group]) == permits(&[]));
+                assert_eq!(list.is_decided(&user, None, Groups::default()), is_fixed, "{list}");
+            }
+        }
+    }
 }

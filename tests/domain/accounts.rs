@@ -3,13 +3,14 @@
 use std::fs;
 
 use mqbridge::directory::registration::{first_certificate, render};
-use mqbridge::mqqb::wire::{SenderId, Sid};
+use mqbridge::mqqb::wire::{Guid, SenderId, Sid};
 use mqbridge::security::Certificate;
+use test_support::transactional_sender::TransactionalSender;
 use testkit::Domain;
 
 use super::helpers::{base64, domain};
 use super::machine::value;
-use super::senders::{KEY, LOG, signed, verdict};
+use super::senders::{KEY, LOG, signed, unsigned, verdict};
 use super::windows_checks::{installation, receive};
 use crate::harness::process::BridgeProcess;
 use crate::harness::vectors::key;
@@ -88,4 +89,97 @@ async fn a_bridge_signs_with_the_disabled_account_of_its_registration_until_that
         let verdict = verdict(&process, &signed(sender, &certificate, QUEUE)).await;
         assert!(verdict.contains("PAIR-SENDS$ is disabled"), "{verdict}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_that_admits_everyone_takes_the_unsigned_transactions_of_a_locked_account() {
+    let Some(domain) = domain() else { return };
+    let machine = installation(&domain, "everyone", "qm-local-2048", LOG);
+    machine.route("orders", "orders", "transactional = true");
+    assert_eq!(machine.register(&["--create-computer"]).code, Some(0));
+    domain.add_user("service").unwrap();
+    let SenderId::Sid(sid) = account(&domain, &format!("CN=service,CN=Users,{}", Domain::BASE_DN)) else { panic!() };
+    let process = BridgeProcess::start(&machine.path("mqbridge.toml"));
+    let mut sender = TransactionalSender::new("win01", r"OS:everyone\orders");
+    sender.connect(process.address).await;
+    let now = (jiff::Timestamp::now().as_second() + 11_644_473_600) * 10_000_000;
+    for (numbers, locked_at) in [(1..=3, 0), (4..=6, now), (7..=9, 0)] {
+        domain.set_user_attribute("service", "lockoutTime", &locked_at.to_string()).unwrap();
+        assert_eq!(machine.run(&["reload"]).code, Some(0));
+        let as_service = |number| {
+            let mut message = sender.message(number - 1, number);
+            message.security.get_or_insert_default().set_user(&sid);
+            message
+        };
+        sender.send(&numbers.map(as_service).collect::<Vec<_>>()).await;
+    }
+    let judged =
+        process.wait_for_count(9, |line| line["event"] == "message_stored" || line["event"] == "message_refused");
+    assert!(judged.iter().all(|line| line["event"] == "message_stored"), "{judged:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_a_domain_that_restricts_reading_the_rights_that_check_names_are_enough() {
+    // The property sets of MS-ADTS 3.1.1.2.3.3.
+    const RIGHTS: [(&str, &str); 3] = [
+        ("Read account restrictions", "4c164200-20c0-11d0-a768-00aa006e0529"),
+        ("Read logon information", "5f202010-79a5-11d0-9020-00c04fc2d4cf"),
+        ("Read remote access information", "037088f8-0ae1-11d2-b422-00a0c968f939"),
+    ];
+    let Some(domain) = domain() else { return };
+    let base = Domain::BASE_DN;
+    let dn = format!("CN=hidden,OU=Hidden,{base}");
+    // General, public and personal information.
+    let readable = [
+        "59ba2f42-79a2-11d0-9020-00c04fc2d3cf",
+        "e48d0154-bcf8-11d1-8702-00c04fb96050",
+        "77b5b886-944a-11d1-aebd-0000f80367c1",
+    ];
+    let grant = |sets: &[&str]| {
+        let change = format!("replace: nTSecurityDescriptor\nnTSecurityDescriptor:: {}", base64(&descriptor(sets)));
+        domain.ldapmodify(&format!("dn: {dn}\nchangetype: modify\n{change}\n-\n")).unwrap();
+    };
+    let hours = base64(&[0; 21]);
+    domain
+        .ldapmodify(&format!(
+            "dn: OU=Hidden,{base}\nobjectClass: organizationalUnit\n\n\
+             dn: {dn}\nobjectClass: user\nsAMAccountName: hidden\nuserAccountControl: 544\nlogonHours:: {hours}\n\n\
+             dn: CN=hiders,CN=Users,{base}\nobjectClass: group\nsAMAccountName: hiders\nmember: {dn}\n"
+        ))
+        .unwrap();
+    let sender = account(&domain, &dn);
+    grant(&readable);
+    let machine = installation(&domain, "restricted", "qm-local-2048", LOG);
+    machine.route("members", QUEUE, "senders = ['hiders']\nignore_expiry = true");
+    assert_eq!(machine.register(&["--create-computer"]).code, Some(0));
+    let process = BridgeProcess::start(&machine.path("mqbridge.toml"));
+    assert_eq!(verdict(&process, &unsigned(&sender, "orders")).await, "admitted");
+    assert_eq!(verdict(&process, &unsigned(&sender, QUEUE)).await, "held");
+    for command in [["directory", "check"], ["check", "--online"]] {
+        let checked = machine.run(&command).err;
+        assert!(RIGHTS.iter().all(|(right, _)| checked.contains(right)), "{checked}");
+    }
+
+    grant(&[readable, RIGHTS.map(|(_, set)| set)].concat());
+    let checked = machine.run(&["directory", "check"]).err;
+    assert!(!checked.contains("needs the right"), "{checked}");
+    assert_eq!(machine.run(&["reload"]).code, Some(0));
+    assert!(verdict(&process, &unsigned(&sender, QUEUE)).await.contains("may not log on at this hour"));
+}
+
+/// Returns a protected descriptor (MS-DTYP 2.4.6) with which users may read only these property sets.
+fn descriptor(sets: &[&str]) -> Vec<u8> {
+    let entry = |kind: u8, mask: u32, object: &[u8], sid: &str| {
+        let rest = [&mask.to_le_bytes(), object, sid.parse::<Sid>().unwrap().as_wire()].concat();
+        [&[kind, 0, 4 + rest.len() as u8, 0][..], &rest].concat()
+    };
+    let mut entries = vec![entry(0, 0x000F_01FF, &[], "S-1-5-32-544"), entry(0, 0x0002_0004, &[], "S-1-5-11")];
+    for set in sets {
+        let object = [&[1, 0, 0, 0][..], &set.parse::<Guid>().unwrap().to_wire()].concat();
+        entries.push(entry(5, 0x10, &object, "S-1-5-11"));
+    }
+    let count = entries.len() as u8;
+    let entries = entries.concat();
+    let header = [1, 0, 0x04, 0x90, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 20, 0, 0, 0];
+    [&header[..], &[4, 0], &(8 + entries.len() as u16).to_le_bytes(), &[count, 0, 0, 0], &entries].concat()
 }

@@ -1,60 +1,23 @@
 //! The program in a forest of several domains, which `forest_servers` imitates in a network namespace.
 
-use std::collections::BTreeSet;
-use std::fs::{self, Permissions};
-use std::io::{BufRead, BufReader, Lines};
-use std::os::unix::fs::PermissionsExt;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::io::{ErrorKind, Read};
+use std::net::TcpListener;
+use std::time::Duration;
 
-use mqbridge::mqqb::wire::SenderId;
-use testkit::NetworkNamespace;
+use mqbridge::mqqb::wire::{Guid, SenderId};
 
-use super::machine::fixture;
+use super::forest_fixture::{CAROL, ERIKA, Forest, LARRY, STRANGER, run};
 use super::senders::{LOG, signed, verdict};
-use crate::harness::pki::{AUTHORITY, CertificateRequest, LEAF, Pki};
-use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge, route};
+use crate::harness::process::{BridgeProcess, NO_BROKER, route};
 use crate::harness::setup::{Builder, Setup};
 use crate::harness::vectors::certificate;
 
-const CAROL: &str = "S-1-5-21-1-1-1-1001";
-const ERIKA: &str = "S-1-5-21-2-2-2-1001";
-const LARRY: &str = "S-1-5-21-3-3-3-1001";
-const STRANGER: &str = "S-1-5-21-7-7-7-1001";
 const NOT_LISTED: &str = "neither the sender nor any of its groups";
 const UNKNOWN: &str = "is not in the directory";
 
-struct Forest {
-    servers: Child,
-    logins: Lines<BufReader<ChildStdout>>,
-    pki: Pki,
-}
-
 impl Forest {
-    /// Starts the servers at these addresses of 127.0.0.0/24. Their certificate is valid for those in `certified`.
-    fn start(running: &[u8], certified: &[u8]) -> Option<Self> {
-        testkit::require("network-namespaces", NetworkNamespace::new())?.enter().unwrap();
-        let pki = Pki::new();
-        let names: Vec<_> = certified.iter().map(|number| format!("IP:127.0.0.{number}")).collect();
-        let extensions = &format!("subjectAltName={}", names.join(","));
-        pki.issue("ca", &AUTHORITY, None);
-        pki.issue("server", &CertificateRequest { extensions, ..LEAF }, Some(("ca", AUTHORITY.key)));
-        let mut python = Command::new("python3");
-        python.args(["-B", "tests/domain/forest_servers"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        python.args([pki.path("server"), fixture(&format!("{}.pem", LEAF.key)), fixture("user-a-2048-internal.der")]);
-        let mut servers = python.args(running.iter().map(u8::to_string)).spawn().unwrap();
-        let mut logins = BufReader::new(servers.stdout.take().unwrap()).lines();
-        assert_eq!(logins.next().unwrap().unwrap(), "ready");
-        Some(Self { servers, logins, pki })
-    }
-
-    /// Returns a bridge with the manual's `[directory]`, and these servers in it.
     fn bridge(&self, uris: &str) -> Setup {
-        let manual = include_str!("../../docs/active-directory.md").split("```toml\n").nth(1).unwrap();
-        let directory = manual.split("```").next().unwrap().replace("/etc/mqbridge/", "").replace("uris =", "#");
-        let starttls = uris.contains("ldap://");
-        let directory =
-            format!("{directory}uris = [{uris}]\ntls.starttls = {starttls}\nconnect_timeout = '30s'\ntimeout = '30s'");
-        let mut builder = Builder::new().any_port().connector("rabbit", &[NO_BROKER]).table(LOG).table(&directory);
+        let mut builder = Builder::new().any_port().connector("rabbit", &[NO_BROKER]).table(LOG);
         for (name, group) in [
             ("nested", r"EMEA\orders-senders"),
             ("universal", r"CORP\universal"),
@@ -65,24 +28,8 @@ impl Forest {
             let from = format!("authenticate = 'required'\nsenders = ['{group}']\nignore_expiry = true");
             builder = builder.route(name, &route(name, "x", "x", &from, ""));
         }
-        let setup = builder.file("ldap.password", "secret").build();
-        fs::set_permissions(setup.path().join("ldap.password"), Permissions::from_mode(0o600)).unwrap();
-        setup.write("ca.pem", self.pki.pem("ca"));
-        setup
+        self.install(builder, uris)
     }
-
-    /// Returns the servers that have seen the password.
-    fn stop(mut self) -> Vec<String> {
-        drop(self.servers.stdin.take());
-        let logins: BTreeSet<_> = self.logins.map(Result::unwrap).collect();
-        self.servers.wait().unwrap();
-        logins.into_iter().collect()
-    }
-}
-
-fn run(setup: &Setup, arguments: &[&str]) -> String {
-    let output = mqbridge(arguments).arg("--config").arg(setup.config()).output().unwrap();
-    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
 async fn assert_verdicts(process: &BridgeProcess, cases: &[(&str, &str, &str)]) {
@@ -122,7 +69,7 @@ async fn users_of_child_domains_are_admitted_by_their_groups_on_every_port() {
         assert_verdicts(&setup.spawn(), &cases).await;
         let checked = run(&setup, &["directory", "check"]);
         assert!(
-            checked.contains("4 users with certificates, 1 machine") && !checked.contains("not registered"),
+            checked.contains("8 users with certificates, 5 machines") && !checked.contains("not registered"),
             "{checked}"
         );
         assert!(checked.contains("CORP trusts partner.example") && checked.contains("domain TREE"), "{checked}");
@@ -169,6 +116,89 @@ async fn a_domain_that_is_down_or_has_a_false_certificate_delays_only_its_own_us
         let checked = run(&setup, &["directory", "check"]);
         assert!(checked.contains("in domain EMEA will wait") && checked.contains("ldaps://127.0.0.2"), "{checked}");
         assert_eq!(forest.stop(), ["127.0.0.1", "127.0.0.3"]);
+    }
+}
+
+/// A lookup that waited for the silent controller would end only after the bridge has closed its connection.
+#[tokio::test]
+async fn a_domain_behind_a_firewall_delays_no_lookup_that_can_do_without_it() {
+    let Some(forest) = Forest::start(&[1, 3], &[1, 3]) else { return };
+    let setup = forest.bridge("'ldaps://127.0.0.1'");
+    setup.edit("'30s'", "'1m'");
+    setup.edit("bridge01", "bridge03");
+    let process = setup.spawn();
+    // The bridge looks for its own object in every domain.
+    process.wait_for_words("directory_unreachable", &["another domain", "EMEA"]);
+    let silent = TcpListener::bind("127.0.0.2:636").unwrap();
+    silent.set_nonblocking(true).unwrap();
+    let mut machines = (1..=u8::MAX).map(|number| SenderId::QueueManager(Guid::from_random([number; 16])));
+    let (mut attempt, _) = loop {
+        let message = signed(&machines.next().unwrap(), &certificate("user-a-2048-internal"), r"private$\staff");
+        assert_eq!(verdict(&process, &message).await, "held");
+        if let Ok(attempt) = silent.accept() {
+            break attempt;
+        }
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    };
+    // The bridge then connects to all domains again.
+    run(&setup, &["reload"]);
+    assert_verdicts(&process, &[(CAROL, "staff", "admitted"), (LARRY, "staff", "admitted")]).await;
+    attempt.set_nonblocking(true).unwrap();
+    assert_eq!(attempt.read_to_end(&mut Vec::new()).unwrap_err().kind(), ErrorKind::WouldBlock);
+    forest.stop();
+}
+
+#[test]
+fn directory_check_names_every_right_that_the_routes_need() {
+    const STATE: [&str; 2] = ["Read account restrictions", "Read logon information"];
+    const GROUPS: &str = "Read remote access information";
+    const CERTIFICATES: &str = "Read personal information";
+    const ACCESS_LIST: &str = "Read permissions";
+    let all = [STATE[0], STATE[1], GROUPS, CERTIFICATES, ACCESS_LIST];
+    let with_groups = [STATE[0], STATE[1], GROUPS];
+    // Without the certificates, no account shows that it signs.
+    for (queue, from, withheld, named) in [
+        (r"private$\q", String::new(), &all[..], &[][..]),
+        (r"private$\q", format!("senders = ['{CAROL}']"), &all, &STATE),
+        (r"private$\q", "senders = ['S-1-5-11']".to_owned(), &all, &STATE),
+        (r"private$\q", r"senders = ['EMEA\orders-senders']".to_owned(), &all, &with_groups),
+        (r"private$\q", "senders = ['staff']".to_owned(), &STATE[1..], &STATE[1..]),
+        (r"private$\q", "authenticate = 'required'".to_owned(), &with_groups, &STATE),
+        (r"private$\q", "authenticate = 'required'".to_owned(), &[CERTIFICATES], &[CERTIFICATES]),
+        ("open", String::new(), &all, &[ACCESS_LIST]),
+        ("open", String::new(), &all[..4], &[]),
+        ("staff", String::new(), &all[..4], &with_groups),
+        ("staff", "authenticate = 'required'".to_owned(), &[], &[]),
+    ] {
+        let Some(forest) = Forest::with(&[1, 2, 3], &[1, 2, 3], withheld) else { return };
+        let route = route("q", "x", "x", &from, "").replace(r"private$\q", queue);
+        let builder = Builder::with_broker(NO_BROKER).name("bridge02").route("q", &route);
+        let checked = run(&forest.install(builder, "'ldaps://127.0.0.1:3269'"), &["directory", "check"]);
+        let found: Vec<_> = all.into_iter().filter(|right| checked.contains(right)).collect();
+        assert_eq!(found, named, "{queue} with {from:?}: {checked}");
+        forest.stop();
+    }
+}
+
+#[test]
+fn the_commands_find_a_registration_through_the_catalog_and_need_no_other_domain() {
+    for uris in ["'ldaps://127.0.0.1:3269'", "'ldaps://127.0.0.1'"] {
+        let Some(forest) = Forest::start(&[1], &[1]) else { return };
+        let builder = |name| {
+            let route = route("open", "x", "x", "", "").replace(r"private$\", "");
+            Builder::with_broker(NO_BROKER).name(name).route("open", &route)
+        };
+        let registered = forest.install(builder("bridge02"), uris);
+        run(&registered, &["init"]);
+        let verified = run(&registered, &["directory", "verify"]);
+        assert!(verified.contains("by the name bridge02.corp.example"), "{uris}: {verified}");
+        let new = forest.install(builder("bridge03"), uris);
+        run(&new, &["init"]);
+        assert!(run(&new, &["directory", "check"]).contains("bridge03, is not registered"), "{uris}");
+        assert!(run(&new, &["directory", "show"]).contains("users with certificates"), "{uris}");
+        let ldif = run(&new, &["directory", "register", "--ldif", "--missing", "--create-computer"]);
+        assert!(ldif.contains("dn: CN=bridge03,CN=Computers,DC=corp,DC=example"), "{uris}: {ldif}");
+        forest.stop();
     }
 }
 

@@ -5,6 +5,7 @@
 mod accounts;
 mod foreign;
 mod forest;
+mod forest_fixture;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod helpers;
@@ -16,4 +17,5 @@ mod rpc;
 mod senders;
 mod sending;
 mod templates;
+mod waiting;
 mod windows_checks;

@@ -8,7 +8,7 @@ use connector_api::{Fault, FaultKind};
 use super::protector::{Credentials, ProtectError};
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::{SignAs, SigningOptions};
-use crate::directory::{CertificateDigest, Directory};
+use crate::directory::{CertificateDigest, Directory, UserDetail, UserQuery};
 use crate::mqqb::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage};
 use crate::security::{Certificate, SignError, SignatureForm, SignatureVersion, Signer, fill_signed_defaults};
 
@@ -76,7 +76,8 @@ impl MessageSigner {
     /// Returns the account in which a receiver will find `certificate`.
     async fn account(&self, certificate: &Certificate) -> Result<Sid, ProtectError> {
         let directory = self.directory.as_ref().ok_or_else(|| no_account(false))?;
-        let user = directory.user_by_certificate(CertificateDigest(certificate.digest())).await?;
+        let query = UserQuery::by_certificate(CertificateDigest(certificate.digest()), UserDetail::Certificates);
+        let user = directory.user_for(&query, false).await?;
         let user = user.filter(|user| user.certificates.contains(certificate.der()));
         user.map(|user| user.sid.clone()).ok_or_else(|| no_account(directory.is_kept_elsewhere()))
     }

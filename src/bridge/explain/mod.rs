@@ -666,7 +666,7 @@ impl Explainer {
                 addresses: addresses.iter().map(ToString::to_string).collect(),
             }));
         }
-        let machine = self.locator.machine(called).await?;
+        let machine = self.locator.machine_for_address(called).await?;
         let found_by = match (&machine, called) {
             (Some(machine), _) => format!("the directory has the machine {}, {}", machine.name, machine.guid),
             (None, FormatName::Direct(direct)) => {

@@ -10,7 +10,8 @@ use tokio::sync::watch;
 use super::resolve;
 use super::return_addresses::ReturnAddresses;
 use crate::config::{Addresses, Options};
-use crate::directory::{Directory, Host, Machine, MachineAddress, PathName, Unavailable};
+use crate::directory::registration::computer_name;
+use crate::directory::{Directory, Host, Machine, MachineAddress, PathName, Unavailable, optional_machine};
 use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol, QueuePath};
 use crate::net::{PeerLocation, SessionHandle};
 
@@ -139,7 +140,7 @@ impl Locator {
     pub(super) async fn pulled_machine(&self, section: &str) -> Option<FormatName> {
         let host = self.configured.borrow().pulled.get(section)?.clone();
         let is_listed =
-            self.entry(section).is_some() || self.machine_by_name(section).await.is_ok_and(|it| it.is_some());
+            self.entry(section).is_some() || self.listed_machine(section).await.is_ok_and(|it| it.is_some());
         let address = if is_listed { section.to_owned() } else { host };
         let queue = QueuePath::Public { name: String::new(), suffix: None };
         Some(FormatName::Direct(DirectName { protocol: Protocol::Os, address, queue }))
@@ -206,7 +207,15 @@ impl Locator {
         {
             return Ok(Some(entry));
         }
-        Ok(self.machine(name).await?.and_then(|machine| self.entry_of(&machine)))
+        Ok(self.machine_for_address(name).await?.and_then(|machine| self.entry_of(&machine)))
+    }
+
+    /// Like [`Self::machine`], but a direct name that the reachable domains lack is left to DNS.
+    pub(crate) async fn machine_for_address(&self, name: &FormatName) -> Result<Option<Arc<Machine>>, Unavailable> {
+        match name {
+            FormatName::Direct(direct) => self.listed_machine(&direct.address).await,
+            name => self.machine(name).await,
+        }
     }
 
     fn entry(&self, name: &str) -> Option<(String, Vec<MachineAddress>)> {
@@ -243,18 +252,7 @@ impl Locator {
     pub(crate) async fn locate(&self, name: FormatName) -> Result<PeerLocation, LocateError> {
         match name {
             FormatName::Direct(DirectName { protocol: Protocol::Os | Protocol::Tcp, address, .. }) => {
-                if let Some((_, addresses)) = self.entry(&address) {
-                    return Ok(PeerLocation {
-                        addresses: resolve_all(&addresses, self.needs_all_hosts).await?,
-                        server: Guid::NULL,
-                    });
-                }
-                let machine = self.machine_by_name(&address).await?;
-                let addresses = match machine {
-                    Some(machine) => self.addresses(&machine).await?,
-                    None => resolve_machine(bare(&address)).await?,
-                };
-                Ok(PeerLocation { addresses, server: Guid::NULL })
+                Ok(PeerLocation { addresses: self.addresses_of_host(&address).await?, server: Guid::NULL })
             }
             FormatName::Private { machine: guid, .. } => {
                 let addresses = match self.addresses_of(guid).await? {
@@ -269,6 +267,27 @@ impl Locator {
                 Ok(PeerLocation { addresses: self.addresses(&machine).await?, server: machine.guid })
             }
         }
+    }
+
+    /// Resolves the host of a direct name. DNS decides if the directory does not answer (MS-MQQB 3.1.7.4), unless the
+    /// machine's other name in the directory could have an entry in `[addresses]`.
+    async fn addresses_of_host(&self, host: &str) -> Result<Vec<SocketAddr>, LocateError> {
+        if let Some((_, addresses)) = self.entry(host) {
+            return resolve_all(&addresses, self.needs_all_hosts).await;
+        }
+        match self.listed_machine(host).await {
+            Ok(Some(machine)) => self.addresses(&machine).await,
+            Ok(None) => resolve_machine(bare(host)).await,
+            // An open session stays until the directory says that its machine has moved.
+            Err(error) if self.needs_all_hosts || self.may_have_entry(host) => Err(error.into()),
+            Err(error) => resolve_machine(bare(host)).await.map_err(|_| error.into()),
+        }
+    }
+
+    /// Returns whether `[addresses]` has the same computer name in another form.
+    fn may_have_entry(&self, host: &str) -> bool {
+        let is_same = |name: &str| computer_name(name).eq_ignore_ascii_case(computer_name(host));
+        self.configured.borrow().addresses.iter().any(|(name, _)| is_same(name))
     }
 
     /// Resolves a queue manager through the directory; `None` if it is not listed there.
@@ -296,7 +315,7 @@ impl Locator {
     /// number.
     pub(crate) async fn spellings(&self, name: &FormatName) -> Result<Vec<FormatName>, Unavailable> {
         let FormatName::Direct(direct) = name else { return Ok(Vec::new()) };
-        let Some(machine) = self.machine_by_name(&direct.address).await? else { return Ok(Vec::new()) };
+        let Some(machine) = self.listed_machine(&direct.address).await? else { return Ok(Vec::new()) };
         let called = |protocol, address: String| {
             FormatName::Direct(DirectName { protocol, address, queue: direct.queue.clone() })
         };
@@ -331,14 +350,21 @@ impl Locator {
 
     async fn machine_of(&self, name: &FormatName) -> Result<Option<Arc<Machine>>, Unavailable> {
         let (Some(directory), FormatName::Public { queue, .. }) = (&self.directory, name) else { return Ok(None) };
-        let Some(queue) = directory.queue_by_guid(*queue).await? else { return Ok(None) };
-        directory.machine_by_name(&queue.path.machine).await
+        directory.machine_of_queue(*queue).await
     }
 
     /// Looks up a machine in the directory by its computer name.
     pub(crate) async fn machine_by_name(&self, name: &str) -> Result<Option<Arc<Machine>>, Unavailable> {
         match &self.directory {
             Some(directory) => directory.machine_by_name(name).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Like [`Self::machine_by_name`], for a caller that can do without an entry.
+    async fn listed_machine(&self, name: &str) -> Result<Option<Arc<Machine>>, Unavailable> {
+        match &self.directory {
+            Some(directory) => optional_machine(directory.as_ref(), name).await,
             None => Ok(None),
         }
     }

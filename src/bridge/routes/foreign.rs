@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::registered::{DirectoryQueueIds, QueueIdRecords};
 use crate::config::{ForeignComputer, ForeignComputers};
-use crate::directory::Directory;
+use crate::directory::{Directory, optional_machine};
 use crate::mqqb::wire::{DirectName, Guid, Protocol};
 
 #[derive(Debug)]
@@ -81,7 +81,7 @@ impl ForeignComputerTable {
     pub(in crate::bridge) async fn learn_guids(&self, directory: &dyn Directory) -> bool {
         let mut is_complete = true;
         for computer in self.by_name.values() {
-            match directory.machine_by_name(&computer.config.name).await {
+            match optional_machine(directory, &computer.config.name).await {
                 Ok(Some(machine)) => self.learn(computer, machine.guid),
                 Ok(None) => {}
                 // The directory logs its own failures.

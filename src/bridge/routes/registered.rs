@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use super::foreign::ForeignComputerTable;
 use super::{RouteEntry, RouteTable};
 use crate::bridge::services::live::Reloadable;
-use crate::directory::{Answer, Directory, PathName, Queue, RegistrationStatus, Unavailable};
+use crate::directory::{Answer, Directory, PathName, Queue, RegistrationStatus, Unavailable, optional_machine};
 use crate::mqqb::wire::Guid;
 use crate::net::{Clock, Stop};
 
@@ -55,7 +55,8 @@ impl QueueObject {
         let ours = fixed.or(guid).unwrap_or(route.guid);
         let standing = RegistrationStatus::of_queue(found.as_deref(), ours);
         if known.last != Some((standing, guid)) {
-            let (queue, shown_as) = (route.path(), format!("{} in {}", self.path.identity(), directory.name()));
+            let queue = route.path();
+            let shown_as = self.shown_as(directory);
             if found.is_some() {
                 let guid = guid.filter(|_| fixed.is_none());
                 route.records.learn(&queue, DirectoryQueueIds { shown_as: &shown_as, guid, private_id: None });
@@ -72,6 +73,10 @@ impl QueueObject {
             None if known.was_shown => Err(self.hidden()),
             found => Ok(found),
         }
+    }
+
+    fn shown_as(&self, directory: &dyn Directory) -> String {
+        format!("{} in {}", self.path.identity(), directory.name())
     }
 
     fn warn(&self, route: &str, standing: RegistrationStatus, was_shown: bool, ours: Guid) {
@@ -138,6 +143,12 @@ impl RouteEntry {
             directory.queue_by_path_anew(&object.path).await
         } else {
             directory.queue_by_path(&object.path).await
+        };
+        let was_shown = || self.records.was_shown(&self.path, &object.shown_as(directory));
+        let answer = match answer {
+            // A bridge that is not registered does not wait for every domain of the forest to confirm that.
+            Err(_) if !was_shown() && directory.lacks_machine(&object.path.machine).await => Ok(None),
+            answer => answer,
         };
         let found = object.note(self, answer, directory);
         self.records.save().await;
@@ -271,7 +282,7 @@ impl DirectoryPoller {
 
     /// Looks up all objects once. Returns whether the directory answered every query.
     async fn look(&self, before: &mut RegistrationStatus) -> bool {
-        if let Ok(machine) = self.directory.machine_by_name(&self.name).await {
+        if let Ok(machine) = optional_machine(self.directory.as_ref(), &self.name).await {
             let standing = RegistrationStatus::of_manager(machine.as_deref(), self.guid);
             let complaint = standing.complaint_of_manager(&self.name, self.guid);
             if let Some(reason) = complaint.filter(|_| standing != *before) {

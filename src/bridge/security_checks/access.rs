@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 
-use super::{NotAdmitted, SecurityChecker};
+use bytes::Bytes;
+
+use super::{NotAdmitted, Occasion, SecurityChecker};
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::{AccessListSource, Rejection};
 use crate::config::{Authenticate, Privacy};
-use crate::directory::{CertificateDigest, Machine, PrivacyLevel, Queue, Unavailable, User};
+use crate::directory::{
+    AccountState, Answer, CertificateDigest, Machine, PrivacyLevel, Queue, Unavailable, User, UserDetail, UserQuery,
+};
 use crate::mqqb::wire::{SecurityHeader, SenderId, UserMessage};
 use crate::security::{
-    AccessDenied, AccessList, Certificate, ClaimedSender, DirectoryAnswer, Groups, SignatureClaim, WrongOwner,
+    AccessDenied, AccessList, Certificate, ClaimedSender, DirectoryAnswer, Groups, Permit, SignatureClaim, WrongOwner,
 };
 
 impl SecurityChecker {
@@ -35,6 +39,8 @@ impl SecurityChecker {
         if is_by_directory { self.check_access_with(message, route, claim, CacheMode::Fresh).await } else { admitted }
     }
 
+    /// Asks the directory only what can change the outcome. A check that it does not answer makes the message wait,
+    /// unless another check refuses it.
     async fn check_access_with(
         &self,
         message: &UserMessage,
@@ -42,79 +48,133 @@ impl SecurityChecker {
         claim: Option<&SignatureClaim>,
         cache_mode: CacheMode,
     ) -> Result<(ClaimedSender, SecurityRequirements), NotAdmitted> {
-        let certificate = claim.map(SignatureClaim::certificate);
-        let claimed = message.security.as_ref().map_or(Ok(SenderId::None), SecurityHeader::sender);
-        let object = self.object(route, cache_mode).await?;
+        let mut unanswered = Unanswered::default();
+        let object = unanswered.note(self.object(route, cache_mode).await).flatten();
         let requirements = SecurityRequirements::of(route, object.as_deref());
         requirements.check_privacy(message)?;
-        let listed = object.as_ref().and_then(|object| object.access.as_ref());
+        let claimed = self.check_certificate(message, route, claim, requirements, cache_mode).await?;
         let of_route = route.access.now();
-        let has_lists = !of_route.is_empty() || listed.is_some();
-        let sender = match (&claimed, claim.is_some() || has_lists) {
-            (Ok(claimed), true) => self.look_up(claimed, cache_mode).await?,
-            _ => SenderEntry::Unknown,
+        let of_route = of_route.iter().map(|(source, list)| (*source, list));
+        let of_object =
+            object.iter().filter_map(|object| Some((AccessListSource::Descriptor, object.access.as_ref()?)));
+        // A queue manager needs no token, so its account matters only for its signature.
+        let mut does_account_count = claimed.is_registered();
+        for (source, list) in of_route.chain(of_object) {
+            if list.is_open() || self.occasion.has_passed_lists() {
+                continue;
+            }
+            does_account_count |= matches!(claimed.sender(), SenderId::Sid(_));
+            if let Some(Err(denied)) = unanswered.note(self.permit(list, claimed.sender(), cache_mode).await) {
+                return Err(Rejection::AccessDenied { list: source, denied }.into());
+            }
+        }
+        if does_account_count
+            && !self.occasion.has_accepted_account(message)
+            && let Some(Some(state)) = unanswered.note(self.account_state(claimed.sender(), cache_mode).await)
+        {
+            let check = |time| state.denial(time).map_or(Ok(()), Err);
+            self.occasion.in_time(self.clock.unix_now(), check).map_err(Rejection::of_account)?;
+        }
+        unanswered.0.map_or(Ok((claimed, requirements)), |error| Err(error.into()))
+    }
+
+    /// Checks that a certificate belongs to the sender, and that the queue gets the proof that it demands.
+    async fn check_certificate(
+        &self,
+        message: &UserMessage,
+        route: &RouteEntry,
+        claim: Option<&SignatureClaim>,
+        requirements: SecurityRequirements,
+        cache_mode: CacheMode,
+    ) -> Result<ClaimedSender, NotAdmitted> {
+        let certificate = claim.map(SignatureClaim::certificate);
+        let sender = message.security.as_ref().map_or(Ok(SenderId::None), SecurityHeader::sender);
+        let signer = match (certificate, &sender) {
+            (Some(certificate), _) if self.occasion.has_proven_sender() => SignerEntry::Proven(certificate.der()),
+            (Some(_), Ok(sender)) => self.signer(sender, route, cache_mode).await?,
+            _ => SignerEntry::Unknown,
         };
-        let claimed_sender = ClaimedSender::of(message, certificate, |_| sender.certificates());
-        let claimed_sender = claimed_sender.map_err(|wrong| match wrong {
+        let claimed = ClaimedSender::of(message, certificate, |_| signer.certificates());
+        let claimed = claimed.map_err(|wrong| match wrong {
             WrongOwner::DirectoryUnavailable => NotAdmitted::Later(wrong.to_string()),
             wrong => {
                 let certificate = certificate.map(described).unwrap_or_default();
                 Rejection::WrongOwner { wrong, certificate, has_directory: self.directory.is_some() }.into()
             }
         })?;
-        let trusted = match (certificate, &route.trust) {
-            (Some(certificate), Some(trust)) => {
-                let checked = trust.judge(certificate, &claimed_sender, self.clock.unix_now());
-                Some(checked.map_err(|wrong| Rejection::Untrusted { wrong, certificate: described(certificate) })?)
-            }
-            _ => None,
-        };
-        if requirements.proof && !claimed_sender.is_registered() && trusted.is_none() {
+        if let (Some(certificate), Some(trust)) = (certificate, &route.trust) {
+            let judged = self.occasion.in_time(self.clock.unix_now(), |time| trust.judge(certificate, &claimed, time));
+            judged.map_err(|wrong| Rejection::Untrusted { wrong, certificate: described(certificate) })?;
+        } else if requirements.proof && !claimed.is_registered() {
             return Err(Rejection::Unproven { signed: message.is_signed() }.into());
         }
-        // A queue manager needs no token, so its account matters only for its signature.
-        if matches!(sender, SenderEntry::User(_)) || claimed_sender.is_registered() {
-            self.check_account(claimed_sender.sender(), cache_mode).await?;
+        Ok(claimed)
+    }
+
+    async fn permit(
+        &self,
+        list: &AccessList,
+        sender: &SenderId,
+        cache_mode: CacheMode,
+    ) -> Result<Result<Permit, AccessDenied>, Unavailable> {
+        if let (SenderId::Sid(sid), Some(directory)) = (sender, &self.directory)
+            && !list.is_decided(sid, None, Groups::default())
+            && let query = UserQuery::by_sid(sid, UserDetail::Access(list.clone()))
+            && let Some(user) = directory.user_for(&query, cache_mode == CacheMode::Fresh).await?
+        {
+            let groups = Groups { names: &directory.names_of_groups(&user), sids: &user.group_sids };
+            return Ok(list.permit_user(sender, Some(&user.name), groups));
         }
-        let of_route = of_route.iter().map(|(list, access)| (*list, access));
-        for (list, access) in of_route.chain(listed.map(|access| (AccessListSource::Descriptor, access))) {
-            let permitted = self.permit(access, claimed_sender.sender(), &sender);
-            permitted.map_err(|denied| Rejection::AccessDenied { list, denied })?;
-        }
-        Ok((claimed_sender, requirements))
+        Ok(list.permit(sender, Groups::default()))
     }
 
-    async fn check_account(&self, sender: &SenderId, cache_mode: CacheMode) -> Result<(), NotAdmitted> {
-        let Some(directory) = &self.directory else { return Ok(()) };
-        let state = directory.account_state(sender, cache_mode == CacheMode::Fresh).await?;
-        let denial = state.and_then(|state| state.denial(self.clock.unix_now()));
-        denial.map_or(Ok(()), |why| Err(Rejection::of_account(why).into()))
-    }
-
-    fn permit(&self, access: &AccessList, claimed: &SenderId, sender: &SenderEntry) -> Result<(), AccessDenied> {
-        let (SenderEntry::User(user), Some(directory)) = (sender, &self.directory) else {
-            return access.permit(claimed, Groups::default()).map(drop);
-        };
-        let groups = Groups { names: &directory.names_of_groups(user), sids: &user.group_sids };
-        access.permit_user(claimed, Some(&user.name), groups).map(drop)
-    }
-
-    /// Looks up the route's queue object in an external directory. If the directory is unavailable, the sender keeps
-    /// the message.
-    async fn object(&self, route: &RouteEntry, cache_mode: CacheMode) -> Result<Option<Arc<Queue>>, Unavailable> {
+    async fn account_state(&self, sender: &SenderId, cache_mode: CacheMode) -> Answer<AccountState> {
         let Some(directory) = &self.directory else { return Ok(None) };
+        directory.account_state(sender, cache_mode == CacheMode::Fresh).await
+    }
+
+    /// Looks up the route's queue object in an external directory.
+    async fn object(&self, route: &RouteEntry, cache_mode: CacheMode) -> Answer<Queue> {
+        let Some(directory) = self.directory.as_ref().filter(|_| !self.occasion.has_passed_lists()) else {
+            return Ok(None);
+        };
         route.ask(directory.as_ref(), cache_mode == CacheMode::Fresh).await
     }
 
-    async fn look_up(&self, sender: &SenderId, cache_mode: CacheMode) -> Result<SenderEntry, Unavailable> {
-        let Some(directory) = &self.directory else { return Ok(SenderEntry::Unknown) };
-        Ok(match (sender, cache_mode) {
-            (SenderId::None, _) => SenderEntry::Unknown,
-            (SenderId::Sid(sid), CacheMode::Cached) => directory.user_by_sid(sid).await?.into(),
-            (SenderId::Sid(sid), CacheMode::Fresh) => directory.user_by_sid_anew(sid).await?.into(),
-            (SenderId::QueueManager(guid), CacheMode::Cached) => directory.machine_by_guid(*guid).await?.into(),
-            (SenderId::QueueManager(guid), CacheMode::Fresh) => directory.machine_by_guid_anew(*guid).await?.into(),
-        })
+    async fn signer(
+        &self,
+        sender: &SenderId,
+        route: &RouteEntry,
+        cache_mode: CacheMode,
+    ) -> Result<SignerEntry<'static>, Unavailable> {
+        let Some(directory) = &self.directory else { return Ok(SignerEntry::Unknown) };
+        let anew = cache_mode == CacheMode::Fresh;
+        let found = match sender {
+            SenderId::None => None,
+            SenderId::Sid(sid) => {
+                // Such a route publishes a pulled message whether or not its sender is known.
+                let is_optional = matches!(self.occasion, Occasion::Pull)
+                    && route.config.from.authenticate == Authenticate::Optional
+                    && route.trust.is_none();
+                let detail = if is_optional { UserDetail::ReachableCertificates } else { UserDetail::Certificates };
+                directory.user_for(&UserQuery::by_sid(sid, detail), anew).await?.map(SignerEntry::User)
+            }
+            SenderId::QueueManager(guid) if anew => {
+                directory.machine_by_guid_anew(*guid).await?.map(SignerEntry::Machine)
+            }
+            SenderId::QueueManager(guid) => directory.machine_by_guid(*guid).await?.map(SignerEntry::Machine),
+        };
+        Ok(found.unwrap_or(SignerEntry::Unknown))
+    }
+}
+
+/// The first lookup that has failed.
+#[derive(Default)]
+struct Unanswered(Option<Unavailable>);
+
+impl Unanswered {
+    fn note<T>(&mut self, answer: Result<T, Unavailable>) -> Option<T> {
+        answer.map_err(|error| self.0.get_or_insert(error)).ok()
     }
 }
 
@@ -164,32 +224,23 @@ fn described(certificate: &Certificate) -> String {
     format!("{}, MD5 {}", certificate.names(), CertificateDigest(certificate.digest()))
 }
 
-/// The directory entry of a message's sender.
-enum SenderEntry {
+/// The directory entry of a signed message's sender.
+enum SignerEntry<'a> {
     Unknown,
     User(Arc<User>),
     Machine(Arc<Machine>),
+    /// The entry had this certificate when the message arrived.
+    Proven(&'a Bytes),
 }
 
-impl SenderEntry {
+impl SignerEntry<'_> {
     fn certificates(&self) -> DirectoryAnswer<'_> {
         let (certificates, is_damaged) = match self {
             Self::Unknown => return DirectoryAnswer::Unknown,
+            Self::Proven(certificate) => return DirectoryAnswer::Certificates(std::slice::from_ref(certificate)),
             Self::User(user) => (&user.certificates, user.has_damaged_certificates),
             Self::Machine(machine) => (&machine.certificates, machine.has_damaged_certificates),
         };
         if is_damaged { DirectoryAnswer::Damaged(certificates) } else { DirectoryAnswer::Certificates(certificates) }
-    }
-}
-
-impl From<Option<Arc<User>>> for SenderEntry {
-    fn from(found: Option<Arc<User>>) -> Self {
-        found.map_or(Self::Unknown, Self::User)
-    }
-}
-
-impl From<Option<Arc<Machine>>> for SenderEntry {
-    fn from(found: Option<Arc<Machine>>) -> Self {
-        found.map_or(Self::Unknown, Self::Machine)
     }
 }

@@ -6,6 +6,7 @@
 mod access;
 mod certificates;
 pub(super) mod diagnosis;
+mod occasion;
 mod pulled;
 mod signature;
 
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use self::certificates::CertificateCache;
+pub(crate) use self::occasion::Occasion;
 use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptFailure, DecryptionRequester};
 use crate::bridge::encryption::key_use::KeyUser;
 use crate::bridge::encryption::throttle::DecryptionAttempt;
@@ -40,6 +42,7 @@ pub(crate) struct SecurityChecker {
     cpu_pool: CpuPool,
     clock: Clock,
     counters: Arc<Counters>,
+    occasion: Occasion,
 }
 
 /// The result of the security checks for an admitted message.
@@ -115,7 +118,19 @@ impl SecurityChecker {
         clock: Clock,
         counters: Arc<Counters>,
     ) -> Self {
-        Self { directory, certificates: Arc::new(CertificateCache::new()), cpu_pool, clock, counters }
+        Self {
+            directory,
+            certificates: Arc::new(CertificateCache::new()),
+            cpu_pool,
+            clock,
+            counters,
+            occasion: Occasion::Arrival,
+        }
+    }
+
+    /// Returns a checker for a message that has been in a queue before.
+    pub(crate) fn on(&self, occasion: Occasion) -> Self {
+        Self { occasion, ..self.clone() }
     }
 
     /// Returns whether any security check applies. Most messages are neither signed nor encrypted, and most queues

@@ -1,6 +1,6 @@
 //! The security checks on a message that Windows has already admitted to its queue.
 
-use super::{NotAdmitted, SecurityChecker, SessionLiveness};
+use super::{NotAdmitted, Occasion, SecurityChecker, SessionLiveness};
 use crate::bridge::encryption::decryptor::DecryptionRequester;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
@@ -19,15 +19,16 @@ impl SecurityChecker {
         if !Self::is_needed(message, route) {
             return Ok(AuthenticationFlags::default());
         }
+        let checker = self.on(Occasion::Pull);
         let (_open, mut session) = SessionLiveness::begin();
-        let failure = match self.examine(message, route, DecryptionRequester::Route, &mut session).await {
+        let failure = match checker.examine(message, route, DecryptionRequester::Route, &mut session).await {
             Err(NotAdmitted::Refused(
                 failure @ (Rejection::BadSignature(_) | Rejection::WrongOwner { .. } | Rejection::AccessDenied { .. }),
             )) if message.is_signed() && route.trust.is_none() => failure,
             outcome => return outcome.map(|result| result.marks),
         };
         if Self::has_requirements(route) {
-            match self.check_access(message, route, None).await {
+            match checker.check_access(message, route, None).await {
                 Ok(_) => {}
                 // The failure says why.
                 Err(NotAdmitted::Refused(Rejection::Unproven { .. })) => return Err(failure.into()),

@@ -16,12 +16,17 @@ use crate::config::problem::{Escaped, Quoted};
 use crate::config::{Authenticate, Config, LdapConfig, Privacy, Problem, Problems, Route, Senders, Settings, Severity};
 use crate::daemon::configuration::references::{of_foreign_computer, route_warning};
 use crate::directory::ldap::{Account, DirectoryCounts, LdapDirectory};
-use crate::directory::{Directory as _, Machine, PathName, PrivacyLevel, Queue, RegistrationStatus, Unavailable};
+use crate::directory::{
+    Machine, PathName, PrivacyLevel, Queue, RegistrationStatus, Unavailable, optional_machine, optional_queue,
+};
 use crate::identity::Identity;
 use crate::mqqb::wire::{Guid, Sid};
 use crate::net::Clock;
 use crate::security::{AccessList, Trustee};
 use crate::telemetry::text::counted;
+
+const NO_SIGNERS: &str = "a route demands signatures, but the bridge finds no user with a certificate. If one is \
+                          registered, the account in bind_dn needs the right \"Read personal information\" on that user";
 
 /// Output of `directory show` for Active Directory: object counts and the bridge's own entries.
 #[derive(Serialize)]
@@ -85,6 +90,15 @@ pub fn survey_line(base_dn: &str, survey: &DirectoryCounts) -> String {
 
 /// Logs in to Active Directory and prints the object counts.
 pub async fn check_domain(config: &Config, ldap: &LdapConfig, context: &mut CommandContext<'_>) -> Exit {
+    check_domain_rights(&config.clone().into(), ldap, context).await
+}
+
+/// [`check_domain`], including the queues of foreign computers.
+pub(super) async fn check_domain_rights(
+    config: &Settings,
+    ldap: &LdapConfig,
+    context: &mut CommandContext<'_>,
+) -> Exit {
     survey(config, ldap, &open(ldap), context).await.map_or_else(|exit| exit, |_| Exit::Done)
 }
 
@@ -147,7 +161,7 @@ async fn warnings(config: &Settings, directory: &LdapDirectory) -> Result<Vec<Pr
     let own = identity.ok().map(|identity| identity.guid);
     let mut found = Vec::new();
     if let Some(own) = own {
-        let machine = directory.machine_by_name(&manager.name).await?;
+        let machine = optional_machine(directory, &manager.name).await?;
         let complaint =
             RegistrationStatus::of_manager(machine.as_deref(), own).complaint_of_manager(&manager.name, own);
         let file = config.source_files.first().cloned().unwrap_or_default();
@@ -159,16 +173,12 @@ async fn warnings(config: &Settings, directory: &LdapDirectory) -> Result<Vec<Pr
         found.extend(of_foreign_computer(
             config,
             computer,
-            directory.machine_by_name(&computer.name).await?.as_deref(),
+            optional_machine(directory, &computer.name).await?.as_deref(),
         ));
     }
     for route in &config.routes {
-        let path = PathName {
-            machine: foreign.machine_of(&route.name, &manager.name).to_owned(),
-            queue: route.from.queue.clone(),
-        };
-        if !path.is_private() && route.from.in_directory {
-            let queue = directory.queue_by_path(&path).await?;
+        if let Some(path) = directory_path(config, route) {
+            let queue = optional_queue(directory, &path).await?;
             let there = queue.as_ref().and_then(|queue| queue.guid).unwrap_or(Guid::NULL);
             // If the route sets no GUID, the queue uses the directory's.
             let ours = route.from.guid.unwrap_or(there);
@@ -236,18 +246,23 @@ fn sender_warning(name: &str, account: Account) -> Option<String> {
 
 /// Prints the object counts. Prints the warnings about the directory, and returns them with their keys.
 async fn survey(
-    config: &Config,
+    config: &Settings,
     ldap: &LdapConfig,
     directory: &LdapDirectory,
     context: &mut CommandContext<'_>,
 ) -> Result<Vec<(&'static str, String)>, Exit> {
     let name = &config.queue_manager.name;
-    // These come first, because an unreachable domain can make the survey fail.
-    let of_forest = directory.forest_warnings().await.map_err(|error| report_failure(context, &error))?;
-    warn(&of_forest, context);
     match directory.survey(name).await {
         Ok(survey) => {
             let _ = write!(context.out, "{}", survey_line(&ldap.base_dn, &survey));
+            let waiting =
+                |error: Unavailable| vec![format!("messages that need a sender's account will wait: {}", error.reason)];
+            let mut of_forest = directory.forest_warnings().await.unwrap_or_else(waiting);
+            of_forest.extend(missing_rights(config, directory).await.unwrap_or_else(waiting));
+            if survey.users == 0 && survey.machines > 0 && config.routes.iter().any(needs_registered_signer) {
+                of_forest.push(NO_SIGNERS.to_owned());
+            }
+            warn(&of_forest, context);
             let empty = survey.warning(&ldap.base_dn);
             warn(empty.as_slice(), context);
             if !survey.is_registered {
@@ -262,6 +277,36 @@ async fn survey(
         }
         Err(error) => Err(report_failure(context, &error)),
     }
+}
+
+/// Returns a warning for each right that the routes need, and that the bridge's account lacks.
+async fn missing_rights(config: &Settings, directory: &LdapDirectory) -> Result<Vec<String>, Unavailable> {
+    let mut warnings = Vec::new();
+    let mut lists = Vec::new();
+    for route in &config.routes {
+        lists.extend(route.from.senders.access_list());
+        let Some(path) = directory_path(config, route) else { continue };
+        match optional_queue(directory, &path).await {
+            Ok(queue) => lists.extend(queue.and_then(|queue| queue.access.clone())),
+            Err(error) => warnings.push(format!("messages for route {} will wait: {}", route.name, error.reason)),
+        }
+    }
+    lists.retain(|list| !list.is_open());
+    if !config.routes.is_empty() {
+        warnings.extend(directory.missing_rights(&lists).await?);
+    }
+    Ok(warnings)
+}
+
+fn needs_registered_signer(route: &Route) -> bool {
+    route.from.authenticate == Authenticate::Required && route.from.trust.is_empty()
+}
+
+/// Returns the name of a route's queue in Active Directory, if it can have an object there.
+fn directory_path(config: &Settings, route: &Route) -> Option<PathName> {
+    let machine = config.options.foreign.machine_of(&route.name, &config.queue_manager.name).to_owned();
+    Some(PathName { machine, queue: route.from.queue.clone() })
+        .filter(|path| !path.is_private() && route.from.in_directory)
 }
 
 /// Runs `directory show`: prints the object counts and this queue manager's entries.
@@ -279,11 +324,11 @@ async fn find(config: &Config, ldap: &LdapConfig) -> Result<DomainEntries, Unava
     let directory = open(ldap);
     let name = &config.queue_manager.name;
     let survey: DirectoryCounts = directory.survey(name).await?;
-    let machine = directory.machine_by_name(name).await?;
+    let machine = optional_machine(&directory, name).await?;
     let mut queues = Vec::new();
     for route in &config.routes {
         let path = PathName { machine: name.clone(), queue: route.from.queue.clone() };
-        queues.extend(directory.queue_by_path(&path).await?);
+        queues.extend(optional_queue(&directory, &path).await?);
     }
     let lists = queues.iter().filter_map(|queue| queue.access.as_ref());
     let sids: BTreeSet<Sid> = lists

@@ -14,7 +14,7 @@ mod view;
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value};
 
-use self::domain::{check_domain, run_show};
+use self::domain::{check_domain_rights, run_show};
 use self::file::{DirectoryFileCommand, directory};
 use self::register::RegisterArgs;
 use self::verify::VerifyArgs;
@@ -72,10 +72,10 @@ pub async fn run_directory(command: &DirectoryFileCommand, context: &mut Command
         return directory(command, context);
     };
     match (&config.directory, shows, args.json) {
-        (Some(DirectoryConfig::Ldap(ldap)), false, false) => check_domain(&config, ldap, context).await,
+        (Some(DirectoryConfig::Ldap(ldap)), false, false) => check_domain_rights(&config, ldap, context).await,
         (Some(DirectoryConfig::Ldap(ldap)), false, true) => {
             let check = async |context: &mut CommandContext<'_>, _: &mut Map<String, Value>| {
-                check_domain(&config, ldap, context).await
+                check_domain_rights(&config, ldap, context).await
             };
             said_as_json(Map::new(), context, check).await
         }

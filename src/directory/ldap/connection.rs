@@ -26,7 +26,7 @@ use super::entry::{Entry, referenced_dn};
 use super::guard::{ResponseValidator, check_elements};
 use crate::config::files::read_bytes;
 use crate::config::problem::Escaped;
-use crate::config::{LdapConfig, LdapSecurity, LdapUri};
+use crate::config::{LdapConfig, LdapSecurity, LdapUri, Password};
 use crate::net;
 
 /// An authenticated connection to one LDAP server. Supports concurrent requests.
@@ -73,6 +73,8 @@ pub(super) enum SearchControl {
     Descriptor,
     /// Requests each DN with the SID of its object, as text (MS-ADTS 3.1.1.3.4.1.5).
     ExtendedNames,
+    /// Ends the search after one page, as a sample of a result that may be huge.
+    FirstPage,
 }
 
 /// A failed LDAP request. `reason` includes the server's URI.
@@ -107,26 +109,47 @@ const MAX_ENTRIES: usize = 100_000;
 /// Maximum bytes in a search result, which is held in memory as a whole.
 const MAX_ANSWER: usize = 64 << 20;
 
-impl Connection {
-    /// Connects and binds within the connect timeout, which also covers reading the password and CA files.
+/// A verified TLS connection, on which nothing has been sent yet.
+pub(super) struct Transport {
+    server: LdapUri,
+    config: Arc<LdapConfig>,
+    guard: ResponseValidator,
+    stream: StdStream,
+}
+
+impl Transport {
+    /// Connects within the connect timeout, which also covers reading the CA file.
     pub(super) async fn open(server: &LdapUri, config: &Arc<LdapConfig>) -> Result<Self, LdapFailure> {
-        let failed = |kind, why: &dyn fmt::Display| LdapFailure { kind, reason: format!("{server}: {why}") };
         // Outside the timeout, which one silent name server would use up.
-        let addresses =
-            net::resolve(&server.host, server.port).await.map_err(|why| failed(LdapFailureKind::Lost, &why))?;
-        let limit = config.connect_timeout;
-        let (at, config) = (server.clone(), Arc::clone(config));
-        // ldap3 panics on a valid LDAP message that is not a bind response, so isolate it in its own task.
-        let opening = tokio::spawn(async move { timeout(limit, establish(at, addresses, config)).await });
-        match (AbortOnDrop(opening)).join().await {
-            Ok(Ok(opened)) => opened.map_err(|LdapFailure { kind, reason }| failed(kind, &reason)),
-            Ok(Err(_)) => {
-                Err(failed(LdapFailureKind::Slow, &format!("timed out connecting and logging in after {limit:?}")))
-            }
-            Err(_) => Err(failed(LdapFailureKind::Lost, &"the server sent an invalid response to the login")),
-        }
+        let addresses = net::resolve(&server.host, server.port).await.map_err(|why| broken(why).at(server))?;
+        let opened = timeout(config.connect_timeout, secure(server, &addresses, config)).await;
+        let (guard, stream) =
+            opened.unwrap_or_else(|_| Err(timed_out(config))).map_err(|failure| failure.at(server))?;
+        Ok(Self { server: server.clone(), config: Arc::clone(config), guard, stream })
     }
 
+    /// Binds within the connect timeout.
+    pub(super) async fn log_in(self, password: Password) -> Result<Connection, LdapFailure> {
+        let server = self.server.clone();
+        let config = Arc::clone(&self.config);
+        // ldap3 panics on a valid LDAP message that is not a bind response, so isolate it in its own task.
+        let binding = tokio::spawn(timeout(config.connect_timeout, bind(self, password)));
+        let bound = match AbortOnDrop(binding).join().await {
+            Ok(Ok(bound)) => bound,
+            Ok(Err(_)) => Err(timed_out(&config)),
+            Err(_) => Err(broken("the server sent an invalid response to the login")),
+        };
+        bound.map_err(|failure| failure.at(&server))
+    }
+}
+
+impl LdapFailure {
+    fn at(self, server: &LdapUri) -> Self {
+        Self { kind: self.kind, reason: format!("{server}: {}", self.reason) }
+    }
+}
+
+impl Connection {
     /// Returns the server's URI.
     pub(super) const fn server(&self) -> &LdapUri {
         &self.server
@@ -148,13 +171,13 @@ impl Connection {
             })
         });
         match found {
-            Ok(found) => {
+            Ok(mut found) => {
                 self.has_answered.store(true, Ordering::Relaxed);
+                // The global catalog has searched every domain (MS-ADTS 3.1.1.1.8).
+                found.references.retain(|partition| !is_catalog(&self.server) && dn::may_be_domain(partition));
                 Ok(found)
             }
-            Err(LdapFailure { kind, reason }) => {
-                Err(LdapFailure { kind, reason: format!("{}: {reason}", self.server) })
-            }
+            Err(failure) => Err(failure.at(&self.server)),
         }
     }
 
@@ -183,7 +206,7 @@ impl Connection {
                 ),
             },
         };
-        Err(LdapFailure { kind: failure.kind, reason: format!("{}: {}", self.server, failure.reason) })
+        Err(failure.at(&self.server))
     }
 
     /// Adds a hint to the failure if the result code means that the configured `base_dn` does not exist.
@@ -206,7 +229,7 @@ impl Connection {
         // A page may be empty without being the last; the caller's timeout bounds this loop.
         loop {
             cookie = self.page(search, cookie, &mut found).await?;
-            if cookie.is_empty() {
+            if cookie.is_empty() || matches!(search.control, Some(SearchControl::FirstPage)) {
                 return Ok(found);
             }
         }
@@ -220,7 +243,7 @@ impl Connection {
         found: &mut SearchResults,
     ) -> Result<Vec<u8>, LdapFailure> {
         let mut controls: Vec<RawControl> = vec![PagedResults { size: PAGE, cookie }.critical().into()];
-        controls.extend(search.control.map(RawControl::from));
+        controls.extend(search.control.and_then(SearchControl::encoded));
         let seconds = i32::try_from(self.request_timeout.as_secs().max(1)).unwrap_or(i32::MAX);
         let options = SearchOptions::new().deref(DerefAliases::Never).timelimit(seconds);
         let mut ldap = self.ldap.clone();
@@ -249,7 +272,7 @@ impl Connection {
 #[derive(Default)]
 pub(super) struct SearchResults {
     pub(super) entries: Vec<Entry>,
-    /// The partitions below the base that the server has not searched, in the form of [`dn::identity`].
+    /// The domains below the base that the server has not searched, in the form of [`dn::identity`].
     pub(super) references: Vec<String>,
     /// Set if the server does not have the base: the error to report unless another server has it.
     pub(super) referral: Option<String>,
@@ -295,18 +318,24 @@ impl<T> Drop for AbortOnDrop<T> {
     }
 }
 
-async fn establish(
-    server: LdapUri,
-    addresses: Vec<SocketAddr>,
-    config: Arc<LdapConfig>,
-) -> Result<Connection, LdapFailure> {
-    let broken = |reason: String| LdapFailure { kind: LdapFailureKind::Lost, reason };
-    let files = Arc::clone(&config);
-    let read = move || Ok((files.password.read()?, tls_config(files.ca_file.as_deref())?));
-    let read = tokio::task::spawn_blocking(read).await.map_err(|error| broken(error.to_string()))?;
-    let (password, tls) = read.map_err(broken)?;
-    let connected = net::connect(&addresses, config.connect_timeout).await;
-    let (mut stream, _) = connected.map_err(|error| broken(error.to_string()))?;
+fn broken(reason: impl fmt::Display) -> LdapFailure {
+    LdapFailure { kind: LdapFailureKind::Lost, reason: reason.to_string() }
+}
+
+fn timed_out(config: &LdapConfig) -> LdapFailure {
+    let reason = format!("timed out connecting and logging in after {:?}", config.connect_timeout);
+    LdapFailure { kind: LdapFailureKind::Slow, reason }
+}
+
+async fn secure(
+    server: &LdapUri,
+    addresses: &[SocketAddr],
+    config: &LdapConfig,
+) -> Result<(ResponseValidator, StdStream), LdapFailure> {
+    let ca_file = config.ca_file.clone();
+    let tls = tokio::task::spawn_blocking(move || tls_config(ca_file.as_deref())).await.map_err(broken)?;
+    let tls = tls.map_err(broken)?;
+    let (mut stream, _) = net::connect(addresses, config.connect_timeout).await.map_err(broken)?;
     if server.security == LdapSecurity::StartTls {
         start_tls(&mut stream).await.map_err(broken)?;
     }
@@ -317,9 +346,14 @@ async fn establish(
             kind: LdapFailureKind::Tls(advice),
         }
     })?;
-    let (guard, stream) = ResponseValidator::new(stream).map_err(|error| broken(error.to_string()))?;
+    let (guard, stream) = ResponseValidator::new(stream).map_err(broken)?;
+    Ok((guard, StdStream::Unix(stream)))
+}
+
+async fn bind(transport: Transport, password: Password) -> Result<Connection, LdapFailure> {
+    let Transport { server, config, guard, stream } = transport;
     // ldap3 requires an `ldapi` URL for a Unix stream; the URL itself is not used.
-    let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(stream));
+    let settings = LdapConnSettings::new().set_std_stream(stream);
     let connected = LdapConnAsync::with_settings(settings, "ldapi:///").await;
     let (connection, mut ldap) = connected.map_err(|error| broken(cause(&error)))?;
     tokio::spawn(async move {
@@ -333,6 +367,20 @@ async fn establish(
     }
     let (base_dn, request_timeout) = (config.base_dn.clone(), config.timeout);
     Ok(Connection { ldap, guard, server, base_dn, request_timeout, has_answered: AtomicBool::new(false) })
+}
+
+pub(super) fn is_catalog(server: &LdapUri) -> bool {
+    of_controller(server) != *server
+}
+
+/// Replaces a port of the global catalog, which has only some attributes and is read-only, with the server's own.
+pub(super) fn of_controller(uri: &LdapUri) -> LdapUri {
+    let port = match uri.port {
+        3268 => 389,
+        3269 => 636,
+        port => port,
+    };
+    LdapUri { port, ..uri.clone() }
 }
 
 /// Builds the TLS configuration, which trusts the CAs of the file or of the system. Blocks on file I/O.
@@ -389,14 +437,15 @@ fn result_code(message: &[u8]) -> Option<u8> {
     rest.strip_prefix(&[0x0A, 1])?.first().copied()
 }
 
-impl From<SearchControl> for RawControl {
-    fn from(control: SearchControl) -> Self {
-        let (oid, crit, flags) = match control {
-            SearchControl::Descriptor => ("1.2.840.113556.1.4.801", true, 7),
-            SearchControl::ExtendedNames => ("1.2.840.113556.1.4.529", false, 1),
+impl SearchControl {
+    fn encoded(self) -> Option<RawControl> {
+        let (oid, crit, flags) = match self {
+            Self::Descriptor => ("1.2.840.113556.1.4.801", true, 7),
+            Self::ExtendedNames => ("1.2.840.113556.1.4.529", false, 1),
+            Self::FirstPage => return None,
         };
         // SEQUENCE { INTEGER }
-        Self { ctype: oid.to_owned(), crit, val: Some(vec![0x30, 3, 0x02, 1, flags]) }
+        Some(RawControl { ctype: oid.to_owned(), crit, val: Some(vec![0x30, 3, 0x02, 1, flags]) })
     }
 }
 

@@ -40,6 +40,11 @@ pub(super) fn is_within(dn: &str, ancestor: &str) -> bool {
     std::iter::successors(Some(dn), |dn| parent(dn)).any(|dn| dn == ancestor)
 }
 
+/// Returns whether a partition can be a domain. Every forest has those of its configuration and its DNS zones.
+pub(super) fn may_be_domain(partition: &str) -> bool {
+    !["cn=", "dc=domaindnszones,", "dc=forestdnszones,"].iter().any(|start| partition.starts_with(start))
+}
+
 /// Splits `<GUID=…>;<SID=…>;DN` into the SID and the DN. A server may leave out all but the DN.
 pub(super) fn split_extended(name: &str) -> (Option<&str>, &str) {
     let sid = name.split(">;").find_map(|part| part.strip_prefix("<SID=")).filter(|sid| sid.starts_with("S-"));

@@ -4,9 +4,11 @@
 //! administrators can change. The host name in a referral is never used, because it can point out of the forest.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use super::super::Unavailable;
-use super::connection::{Scope, Search, SearchControl};
+use super::connection::{Scope, Search, SearchControl, of_controller};
+use super::servers::ServerPool;
 use super::{Entry, LdapDirectory, dn, filter};
 use crate::config::LdapUri;
 use crate::mqqb::wire::Sid;
@@ -19,7 +21,7 @@ pub(super) struct Forest {
     /// The bridge's own domain comes first.
     pub(super) domains: Vec<Domain>,
     /// The partitions that have no accounts of this forest, such as its DNS zones.
-    pub(super) other_partitions: Vec<String>,
+    other_partitions: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -47,32 +49,48 @@ impl Forest {
         let wanted = dn::domain(object)?;
         self.domains.iter().find(|domain| domain.dn == wanted)
     }
+
+    pub(super) fn has_partition(&self, dn: &str) -> bool {
+        self.other_partitions.iter().chain(self.domains.iter().map(|domain| &domain.dn)).any(|known| known == dn)
+    }
 }
 
 impl Domain {
     /// Returns whether an account with this SID can be in the domain. Built-in groups count only in the bridge's own.
     pub(super) fn may_have(&self, sid: &Sid) -> bool {
-        let text = sid.to_string();
-        self.is_own
-            || self.sid.as_ref().is_none_or(|own| text.rsplit_once('-').is_some_and(|(domain, _)| domain == own))
+        self.is_own || self.sid.is_none() || self.has_issued(sid)
+    }
+
+    /// Returns the part of the domain that lies below `base_dn`, if any does.
+    pub(super) fn part_below<'a>(&'a self, base_dn: &'a str) -> Option<&'a str> {
+        if dn::domain(base_dn).as_ref() == Some(&self.dn) {
+            return Some(base_dn);
+        }
+        dn::is_within(&self.dn, &dn::identity(base_dn)).then_some(&self.dn)
+    }
+
+    pub(super) fn has_issued(&self, sid: &Sid) -> bool {
+        sid.to_string().rsplit_once('-').is_some_and(|(domain, _)| Some(domain) == self.sid.as_deref())
     }
 }
 
 impl LdapDirectory {
     pub(super) async fn read_forest(&self) -> Result<Forest, Unavailable> {
+        // The global catalog lacks `nCName`, `nETBIOSName`, `dnsRoot` and `hasMasterNCs` (MS-ADA1 to MS-ADA3).
+        let servers = self.servers.without_catalog();
         // The root DSE has the empty DN.
         let attributes = &["configurationNamingContext", "defaultNamingContext", "serverName"];
-        let root = self.servers.search(&Search::object("", attributes)).await?.entries.pop();
+        let root = servers.search(&Search::object("", attributes)).await?.entries.pop();
         let root = root.unwrap_or_default();
-        let answering = self.servers.current().await?;
+        let answering = servers.current().await?;
         let configuration = root.text("configurationNamingContext")?.ok_or_else(|| Unavailable {
             reason: "the server reports no configurationNamingContext; check that it is an Active Directory server"
                 .to_owned(),
         })?;
-        let mut forest = self.read_partitions(configuration).await?;
+        let mut forest = read_partitions(&servers, configuration).await?;
         let listed = match forest.domains.len() {
             0 | 1 => Vec::new(),
-            _ => self.read_controllers(configuration, root.text("serverName")?).await?,
+            _ => read_controllers(&servers, configuration, root.text("serverName")?).await?,
         };
         let config = self.servers.config();
         let default = root.text("defaultNamingContext")?;
@@ -91,81 +109,74 @@ impl LdapDirectory {
                 let hosts = listed.iter().filter(|it| it.partitions.contains(&domain.dn)).map(|it| &it.host);
                 // The domain's own name comes last, because few certificates have it.
                 let hosts = hosts.take(MAX_CONTROLLERS).chain(&domain.dns_name);
-                domain.controllers =
-                    hosts.map(|host| LdapUri { host: host.clone(), ..of_controller(&answering) }).collect();
+                domain.controllers = hosts.map(|host| LdapUri { host: host.clone(), ..answering.clone() }).collect();
             }
         }
         forest.domains.sort_by_key(|domain| !domain.is_own);
         Ok(forest)
     }
+}
 
-    /// Reads the `crossRef` objects, of which only those of domains have a `NetBIOS` name (MS-ADTS 6.1.1.2.1.1).
-    async fn read_partitions(&self, configuration: &str) -> Result<Forest, Unavailable> {
-        let search = Search {
-            base: &format!("CN=Partitions,{configuration}"),
-            scope: Scope::OneLevel,
-            filter: &filter::class("crossRef"),
-            attributes: &["nCName", "nETBIOSName", "dnsRoot", "Enabled"],
-            control: Some(SearchControl::ExtendedNames),
-        };
-        let mut forest = Forest::default();
-        for entry in self.servers.search(&search).await?.entries {
-            let Some((sid, partition)) = entry.text("nCName")?.map(dn::split_extended) else { continue };
-            match entry.text("nETBIOSName")? {
-                Some(name) if entry.text("Enabled")? != Some("FALSE") => forest.domains.push(Domain {
-                    dn: dn::identity(partition),
-                    name: name.to_owned(),
-                    is_own: false,
-                    controllers: Vec::new(),
-                    sid: sid.map(str::to_owned),
-                    dns_name: host(&entry, "dnsRoot"),
-                }),
-                _ => forest.other_partitions.push(dn::identity(partition)),
-            }
+/// Reads the `crossRef` objects, of which only those of domains have a `NetBIOS` name (MS-ADTS 6.1.1.2.1.1).
+async fn read_partitions(servers: &Arc<ServerPool>, configuration: &str) -> Result<Forest, Unavailable> {
+    let search = Search {
+        base: &format!("CN=Partitions,{configuration}"),
+        scope: Scope::OneLevel,
+        filter: &filter::class("crossRef"),
+        attributes: &["nCName", "nETBIOSName", "dnsRoot", "Enabled"],
+        control: Some(SearchControl::ExtendedNames),
+    };
+    let mut forest = Forest::default();
+    for entry in servers.search(&search).await?.entries {
+        let Some((sid, partition)) = entry.text("nCName")?.map(dn::split_extended) else { continue };
+        match entry.text("nETBIOSName")? {
+            Some(name) if entry.text("Enabled")? != Some("FALSE") => forest.domains.push(Domain {
+                dn: dn::identity(partition),
+                name: name.to_owned(),
+                is_own: false,
+                controllers: Vec::new(),
+                sid: sid.map(str::to_owned),
+                dns_name: host(&entry, "dnsRoot"),
+            }),
+            _ => forest.other_partitions.push(dn::identity(partition)),
         }
-        Ok(forest)
     }
+    Ok(forest)
+}
 
-    /// Returns the controllers, beginning with those in the site of the server object `near`. A server is a writable
-    /// controller if its child of the class `nTDSDSA` has `hasMasterNCs` (MS-ADTS 6.1.1.2.2.1.2.1.1).
-    async fn read_controllers(&self, configuration: &str, near: Option<&str>) -> Result<Vec<Controller>, Unavailable> {
-        let search = Search {
-            base: &format!("CN=Sites,{configuration}"),
-            scope: Scope::Subtree,
-            filter: &filter::or(&[filter::class("server"), filter::class("nTDSDSA")]),
-            attributes: &["dNSHostName", "hasMasterNCs"],
-            control: None,
-        };
-        let entries = self.servers.search(&search).await?.entries;
-        let hosts: HashMap<_, _> = entries.iter().map(|it| (it.dn.as_str(), host(it, "dNSHostName"))).collect();
-        let controller = |settings: &Entry| {
-            let server = dn::parent(&settings.dn)?;
-            let partitions = settings.values("hasMasterNCs").iter();
-            Some(Controller {
-                host: hosts.get(server)?.clone()?,
-                partitions: partitions.map(|name| dn::identity(&String::from_utf8_lossy(name))).collect(),
-                is_in_other_site: dn::parent(server) != near.and_then(dn::parent),
-            })
-        };
-        let mut controllers: Vec<_> =
-            entries.iter().filter_map(controller).filter(|it| !it.partitions.is_empty()).collect();
-        controllers.sort_by_key(|it| (it.is_in_other_site, it.host.clone()));
-        Ok(controllers)
-    }
+/// Returns the controllers, beginning with those in the site of the server object `near`. A server is a writable
+/// controller if its child of the class `nTDSDSA` has `hasMasterNCs` (MS-ADTS 6.1.1.2.2.1.2.1.1).
+async fn read_controllers(
+    servers: &Arc<ServerPool>,
+    configuration: &str,
+    near: Option<&str>,
+) -> Result<Vec<Controller>, Unavailable> {
+    let search = Search {
+        base: &format!("CN=Sites,{configuration}"),
+        scope: Scope::Subtree,
+        filter: &filter::or(&[filter::class("server"), filter::class("nTDSDSA")]),
+        attributes: &["dNSHostName", "hasMasterNCs"],
+        control: None,
+    };
+    let entries = servers.search(&search).await?.entries;
+    let hosts: HashMap<_, _> = entries.iter().map(|it| (it.dn.as_str(), host(it, "dNSHostName"))).collect();
+    let controller = |settings: &Entry| {
+        let server = dn::parent(&settings.dn)?;
+        let partitions = settings.values("hasMasterNCs").iter();
+        Some(Controller {
+            host: hosts.get(server)?.clone()?,
+            partitions: partitions.map(|name| dn::identity(&String::from_utf8_lossy(name))).collect(),
+            is_in_other_site: dn::parent(server) != near.and_then(dn::parent),
+        })
+    };
+    let mut controllers: Vec<_> =
+        entries.iter().filter_map(controller).filter(|it| !it.partitions.is_empty()).collect();
+    controllers.sort_by_key(|it| (it.is_in_other_site, it.host.clone()));
+    Ok(controllers)
 }
 
 /// Reads a host name, if it is one that `uris` could have.
 fn host(entry: &Entry, attribute: &str) -> Option<String> {
     let name = String::from_utf8_lossy(entry.values(attribute).first()?);
     LdapUri::parse(&format!("ldaps://{name}")).ok().map(|uri| uri.host)
-}
-
-/// Replaces a port of the global catalog, which has only some attributes and is read-only, with the server's own.
-fn of_controller(uri: &LdapUri) -> LdapUri {
-    let port = match uri.port {
-        3268 => 389,
-        3269 => 636,
-        port => port,
-    };
-    LdapUri { port, ..uri.clone() }
 }

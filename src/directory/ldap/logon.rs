@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::super::{AccountState, Answer, Unavailable};
+use super::super::{AccountState, Answer, Unavailable, UserDetail, UserQuery};
 use super::connection::{Scope, Search};
 use super::machines::QUEUE_MANAGER;
-use super::searching::Wanted;
+use super::rights::ACCOUNT_RIGHTS;
 use super::{Entry, LdapDirectory, dn, filter};
 use crate::directory::registration::{DISABLED, is_as_registered};
 use crate::mqqb::wire::SenderId;
@@ -20,26 +20,28 @@ const LOCKED_OUT: i64 = 0x10;
 
 impl LdapDirectory {
     pub(super) async fn find_account_state(&self, sender: &SenderId) -> Answer<AccountState> {
-        let account = match sender {
-            SenderId::None => None,
+        let state = match sender {
+            SenderId::None => return Ok(None),
             SenderId::Sid(sid) => {
-                let filter = filter::bytes("objectSid", sid.as_wire());
-                self.user_entry(filter, Wanted::Sids(std::slice::from_ref(sid))).await?.map(|user| user.dn)
+                let query = UserQuery::by_sid(sid, UserDetail::Certificates);
+                let Some(user) = self.user_entry(&query).await? else { return Ok(None) };
+                // The global catalog shows that an account is disabled, and then the rest does not matter.
+                self.state_at(&user.dn).await.or_else(|error| disabled_user(&user).ok_or(error))?
             }
             SenderId::QueueManager(guid) => {
-                self.queue_manager(*guid).await?.and_then(|manager| dn::parent(&manager.dn).map(str::to_owned))
+                let manager = self.queue_manager(*guid).await?;
+                let Some(computer) = manager.as_ref().and_then(|it| dn::parent(&it.dn)) else { return Ok(None) };
+                self.state_at(computer).await?
             }
         };
-        match account {
-            Some(dn) => Ok(Some(Arc::new(self.state_of(&self.account_object(&dn, &ATTRIBUTES).await?).await?))),
-            None => Ok(None),
-        }
+        Ok(Some(Arc::new(state)))
     }
 
-    pub(super) async fn state_of(&self, account: &Entry) -> Result<AccountState, Unavailable> {
+    async fn state_at(&self, dn: &str) -> Result<AccountState, Unavailable> {
+        let account = &self.account_object(dn, &ATTRIBUTES).await?;
         // Every account has these, so without them a disabled account could not be told from another.
         let required = |name| {
-            let why = "may not be read; grant the account in bind_dn the right \"Read account restrictions\"";
+            let why = format!("may not be read; grant the account in bind_dn the rights {ACCOUNT_RIGHTS}");
             account.number(name)?.ok_or_else(|| account.damaged(name, why))
         };
         let logon_hours = account.value("logonHours")?.map(|hours| hours[..].try_into()).transpose();
@@ -62,6 +64,14 @@ impl LdapDirectory {
         let search = Search { base: &account.dn, scope: Scope::OneLevel, filter, attributes: &["cn"], control: None };
         Ok(!self.search_controller(&search).await?.is_empty())
     }
+}
+
+fn disabled_user(user: &Entry) -> Option<AccountState> {
+    /// `ADS_UF_NORMAL_ACCOUNT` (MS-ADTS 2.2.16), which a bridge's computer never has.
+    const DISABLED_USER: i64 = 0x200 | DISABLED as i64;
+    let name = user.text("sAMAccountName").ok()??.to_owned();
+    let state = AccountState { name, is_disabled: true, is_locked_out: false, expires_at: None, logon_hours: None };
+    (user.number(FLAGS).ok()?? & DISABLED_USER == DISABLED_USER).then_some(state)
 }
 
 /// Converts a `FILETIME`, in which 0 means never. The largest value means the same, and needs no special case.

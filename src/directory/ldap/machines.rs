@@ -28,36 +28,44 @@ impl LdapDirectory {
 
     pub(super) async fn queue_manager(&self, guid: Guid) -> Result<Option<Entry>, Unavailable> {
         let filter = filter::and(&[filter::class(QUEUE_MANAGER), filter::bytes("objectGUID", &guid.to_wire())]);
-        only(self.below_base(&filter, &OF_QUEUE_MANAGER, Wanted::Unique).await?, &format!("queue manager {guid}"))
+        only(self.below_base(&filter, &OF_QUEUE_MANAGER, Wanted::One).await?, &format!("queue manager {guid}"))
     }
 
     /// Looks up a queue manager by computer name.
     pub(super) async fn find_machine_named(&self, name: &str) -> Answer<Machine> {
-        match self.queue_manager_named(name).await? {
+        match self.queue_manager_named(name, Wanted::One).await? {
             Some(entry) => self.machine(&entry).await.map(Some),
             None => Ok(None),
         }
     }
 
     /// Finds the queue manager object of a computer, given its account name or DNS name.
-    pub(super) async fn queue_manager_named(&self, name: &str) -> Result<Option<Entry>, Unavailable> {
+    pub(super) async fn queue_manager_named(
+        &self,
+        name: &str,
+        wanted: Wanted<'_>,
+    ) -> Result<Option<Entry>, Unavailable> {
         let name = name.strip_suffix('.').unwrap_or(name);
         if !is_host_name(name) {
             return Ok(None);
         }
         let filter = filter::and(&[filter::class("computer"), called(name)]);
         let mut found = Vec::new();
-        for computer in self.below_base(&filter, &["sAMAccountName"], Wanted::Named).await? {
-            let filter = &filter::class(QUEUE_MANAGER);
-            let (base, attributes) = (&computer.dn, &OF_QUEUE_MANAGER);
-            let search = Search { base, scope: Scope::OneLevel, filter, attributes, control: None };
-            found.extend(self.search(&search, Wanted::Unique).await?);
+        for computer in self.below_base(&filter, &["sAMAccountName"], wanted).await? {
+            found.extend(self.queue_managers_of(&computer.dn).await?);
         }
         only(found, &format!("the queue manager of {}", Escaped(name)))
     }
 
+    pub(super) async fn queue_managers_of(&self, computer: &str) -> Result<Vec<Entry>, Unavailable> {
+        let filter = &filter::class(QUEUE_MANAGER);
+        let search =
+            Search { base: computer, scope: Scope::OneLevel, filter, attributes: &OF_QUEUE_MANAGER, control: None };
+        self.search(&search, Wanted::One).await
+    }
+
     /// Builds a `Machine` from a queue manager object and its parent computer object (MS-MQDSSM 3.1.6.11.1).
-    async fn machine(&self, entry: &Entry) -> Result<Arc<Machine>, Unavailable> {
+    pub(super) async fn machine(&self, entry: &Entry) -> Result<Arc<Machine>, Unavailable> {
         let guid = guid_of(entry)?;
         let computer = dn::parent(&entry.dn);
         let named = computer.and_then(|computer| Some((computer, dn::own_name(computer)?)));

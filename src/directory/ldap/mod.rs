@@ -8,9 +8,9 @@
 //! * `servers`, `connection`, `tls`, `guard`: failover, connections and response validation.
 //! * `filter`, `entry`, `dn`: search filters and results.
 //! * `forest`, `searching`: the other domains, and searches across them.
-//! * `users`, `logon`, `machines`, `queues`, `names`: lookups in MSMQ's schema.
+//! * `users`, `groups`, `logon`, `machines`, `queues`, `names`: lookups in MSMQ's schema.
 //! * [`Registrar`]: `directory register` and `verify`; the only code that writes to the directory.
-//! * [`DirectoryCounts`], [`Account`]: results for `check --online` and `directory check`.
+//! * `rights`, [`DirectoryCounts`], [`Account`]: results for `check --online` and `directory check`.
 
 mod accounts;
 mod connection;
@@ -18,12 +18,14 @@ mod dn;
 mod entry;
 mod filter;
 mod forest;
+mod groups;
 mod guard;
 mod logon;
 mod machines;
 mod names;
 mod queues;
 mod registering;
+mod rights;
 mod searching;
 mod servers;
 mod survey;
@@ -36,6 +38,7 @@ use futures_util::future::BoxFuture;
 
 use super::{
     AccountState, Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User,
+    UserDetail, UserQuery,
 };
 use crate::config::problem::Escaped;
 use crate::config::{LdapConfig, LdapUri};
@@ -99,7 +102,15 @@ impl Directory for LdapDirectory {
     }
 
     fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
-        Box::pin(self.find_user(filter::bytes("objectSid", sid.as_wire()), Wanted::Sids(std::slice::from_ref(sid))))
+        Box::pin(async { self.find_user(&UserQuery::by_sid(sid, UserDetail::All)).await })
+    }
+
+    fn user_for<'a>(&'a self, query: &'a UserQuery, _anew: bool) -> BoxFuture<'a, Answer<User>> {
+        Box::pin(self.find_user(query))
+    }
+
+    fn lacks_machine<'a>(&'a self, name: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async { self.queue_manager_named(name, Wanted::ReachableOne).await == Ok(None) })
     }
 
     fn account_state<'a>(&'a self, sender: &'a SenderId, _anew: bool) -> BoxFuture<'a, Answer<AccountState>> {
@@ -107,7 +118,7 @@ impl Directory for LdapDirectory {
     }
 
     fn user_by_certificate(&self, digest: CertificateDigest) -> BoxFuture<'_, Answer<User>> {
-        Box::pin(self.find_user(filter::bytes("mSMQDigests", &digest.0), Wanted::Named))
+        Box::pin(async move { self.find_user(&UserQuery::by_certificate(digest, UserDetail::All)).await })
     }
 
     fn machine_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {
@@ -116,6 +127,10 @@ impl Directory for LdapDirectory {
 
     fn machine_by_name<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Answer<Machine>> {
         Box::pin(self.find_machine_named(name))
+    }
+
+    fn machine_of_queue(&self, queue: Guid) -> BoxFuture<'_, Answer<Machine>> {
+        Box::pin(self.find_machine_of_queue(queue))
     }
 
     fn queue_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Queue>> {

@@ -96,7 +96,7 @@ impl LdapDirectory {
         });
         let until = now + self.names.lifetime;
         for asked in missing.chunks(SIDS_PER_SEARCH) {
-            let named = self.ask_group_names(asked).await?;
+            let named = self.ask_group_names(asked, Wanted::Sids(asked)).await?;
             self.names.with(|known| {
                 for sid in asked.iter().filter(|_| known.generation == generation) {
                     known.groups.put(sid.clone(), (until, named.get(sid).cloned()));
@@ -127,17 +127,21 @@ impl LdapDirectory {
             }
         }
         for asked in sids.chunks(SIDS_PER_SEARCH) {
-            for (sid, name) in self.ask_group_names(asked).await? {
+            for (sid, name) in self.ask_group_names(asked, Wanted::ReachableSids(asked)).await? {
                 names.insert(sid, name.full.clone().unwrap_or_else(|| name.short.clone()));
             }
         }
         Ok(names)
     }
 
-    async fn ask_group_names(&self, sids: &[Sid]) -> Result<BTreeMap<Sid, Arc<GroupName>>, Unavailable> {
+    async fn ask_group_names(
+        &self,
+        sids: &[Sid],
+        wanted: Wanted<'_>,
+    ) -> Result<BTreeMap<Sid, Arc<GroupName>>, Unavailable> {
         const ATTRIBUTES: [&str; 2] = ["objectSid", "sAMAccountName"];
         let any: Vec<_> = sids.iter().map(|sid| filter::bytes("objectSid", sid.as_wire())).collect();
-        let entries = self.below_base(&filter::or(&any), &ATTRIBUTES, Wanted::Sids(sids)).await?;
+        let entries = self.below_base(&filter::or(&any), &ATTRIBUTES, wanted).await?;
         let forest = self.forest().await?;
         let mut named = BTreeMap::new();
         for entry in &entries {

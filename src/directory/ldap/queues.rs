@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::super::published::access_list;
-use super::super::{Answer, PathName, PrivacyLevel, Queue, Unavailable};
+use super::super::{Answer, Machine, PathName, PrivacyLevel, Queue, Unavailable};
 use super::connection::{Scope, Search, SearchControl};
 use super::machines::guid_of;
 use super::searching::Wanted;
@@ -32,19 +32,31 @@ const WHOLE: usize = 64;
 impl LdapDirectory {
     /// Looks up the queue of a `PUBLIC=guid` format name.
     pub(super) async fn find_queue(&self, guid: Guid) -> Answer<Queue> {
-        let filter = filter::and(&[filter::class("mSMQQueue"), filter::bytes("objectGUID", &guid.to_wire())]);
-        let base = &self.servers.config().base_dn;
-        let found = self.queues(base, Scope::Subtree, &filter).await?;
-        match only(found, &format!("queue {guid}"))? {
-            Some(entry) => queue(&entry).map(Arc::new).map(Some),
+        self.queue_entry(guid).await?.map(|entry| queue(&entry).map(Arc::new)).transpose()
+    }
+
+    /// Looks up the machine that has this queue. That needs no right to read the queue's access list.
+    pub(super) async fn find_machine_of_queue(&self, guid: Guid) -> Answer<Machine> {
+        let queue = self.queue_entry(guid).await?;
+        let Some(computer) = queue.as_ref().and_then(|it| dn::parent(&it.dn)).and_then(dn::parent) else {
+            return Ok(None);
+        };
+        match self.queue_managers_of(computer).await?.pop() {
+            Some(manager) => self.machine(&manager).await.map(Some),
             None => Ok(None),
         }
+    }
+
+    async fn queue_entry(&self, guid: Guid) -> Result<Option<Entry>, Unavailable> {
+        let filter = filter::and(&[filter::class("mSMQQueue"), filter::bytes("objectGUID", &guid.to_wire())]);
+        let base = &self.servers.config().base_dn;
+        only(self.queues(base, Scope::Subtree, &filter).await?, &format!("queue {guid}"))
     }
 
     /// Looks up a queue by path name. Private queues are never in Active Directory.
     pub(super) async fn find_queue_at(&self, path: &PathName) -> Answer<Queue> {
         let QueuePath::Public { name, suffix: None } = &path.queue else { return Ok(None) };
-        let Some(manager) = self.queue_manager_named(&path.machine).await? else { return Ok(None) };
+        let Some(manager) = self.queue_manager_named(&path.machine, Wanted::One).await? else { return Ok(None) };
         let named = match front(name) {
             Some(front) => filter::prefix("cn", &front),
             None => filter::text("cn", name),
@@ -65,7 +77,7 @@ impl LdapDirectory {
 
     async fn queues(&self, base: &str, scope: Scope, filter: &str) -> Result<Vec<Entry>, Unavailable> {
         let control = Some(SearchControl::Descriptor);
-        self.search(&Search { base, scope, filter, attributes: &ATTRIBUTES, control }, Wanted::Unique).await
+        self.search(&Search { base, scope, filter, attributes: &ATTRIBUTES, control }, Wanted::One).await
     }
 }
 
@@ -101,7 +113,8 @@ fn queue(entry: &Entry) -> Result<Queue, Unavailable> {
 /// that denies all senders and gives the reason.
 fn access(entry: &Entry) -> Result<AccessList, Unavailable> {
     const ATTRIBUTE: &str = "nTSecurityDescriptor";
-    let value = entry.value(ATTRIBUTE)?.ok_or_else(|| entry.damaged(ATTRIBUTE, "may not be read"))?;
+    const DENIED: &str = "may not be read; grant the account in bind_dn the right \"Read permissions\"";
+    let value = entry.value(ATTRIBUTE)?.ok_or_else(|| entry.damaged(ATTRIBUTE, DENIED))?;
     Ok(access_list(value).unwrap_or_else(|error| {
         AccessList::unreadable(entry.damaged(ATTRIBUTE, format_args!("is damaged: {error}")).0)
     }))

@@ -45,7 +45,7 @@ impl Registrar {
     /// Returns the distinguished name of the computer with this name.
     pub async fn computer_named(&self, name: &str) -> Result<Option<String>, String> {
         let filter = filter::and(&[filter::class("computer"), filter::text("sAMAccountName", &computer_account(name))]);
-        let found = self.directory.below_base(&filter, &["sAMAccountName"], Wanted::Named).await;
+        let found = self.directory.below_base(&filter, &["sAMAccountName"], Wanted::ReachableOne).await;
         let found = found.map_err(|error| error.reason)?;
         match &found[..] {
             [] => Ok(None),
@@ -140,7 +140,7 @@ impl Registrar {
         attributes: &[&'static str],
     ) -> Result<Vec<Entry>, String> {
         let search = Search { base, scope, filter, attributes, control: None };
-        self.directory.search(&search, Wanted::All).await.map_err(|error| error.reason)
+        self.directory.search(&search, Wanted::One).await.map_err(|error| error.reason)
     }
 }
 

@@ -1,17 +1,18 @@
 //! Failover and back-off across the configured LDAP servers.
 
 use std::fmt::Write as _;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use mqbridge_backoff::Exponential;
 use tokio::sync::Mutex;
+use tokio::task::JoinHandle;
 
 use super::super::{Reachability, Unavailable};
-use super::connection::{Connection, LdapFailure, LdapFailureKind, Search, SearchResults};
+use super::connection::{Connection, LdapFailure, LdapFailureKind, Search, SearchResults, Transport, of_controller};
 use crate::config::problem::Escaped;
-use crate::config::{LdapConfig, LdapUri, Password, PasswordSource};
+use crate::config::{LdapConfig, LdapUri, Password};
 use crate::mqqb::Moment;
 use crate::net::Clock;
 
@@ -22,15 +23,17 @@ use crate::net::Clock;
 #[derive(Debug)]
 pub(super) struct ServerPool {
     config: Arc<LdapConfig>,
-    /// The domain whose controllers these are; `None` for the configured servers.
-    domain: Option<String>,
+    /// The cause and the remedy if none of these controllers is reachable; `None` for the configured servers.
+    outage_advice: Option<(String, String)>,
+    /// Whether a lookup needs these servers. An outage of the others is no problem of the directory.
+    is_needed: AtomicBool,
     clock: Clock,
     state: Mutex<FailoverState>,
     /// Outcome of the last request. Has its own lock, so that reading it never waits for a connection attempt.
     reach: std::sync::Mutex<Reachability>,
     /// The cause and the remedy of the last attempt to connect, if it has failed and they are known.
     advice: std::sync::Mutex<Option<(String, String)>>,
-    /// The last refused login. Locked during each attempt, because all servers share the account and a refused login
+    /// The last refused login. Locked during each login, because all servers share the account and a refused login
     /// must not be retried on another. Lock order: `state` first.
     logins: Arc<Mutex<Option<RefusedLogin>>>,
     last_read: Arc<std::sync::Mutex<LastPassword>>,
@@ -108,7 +111,8 @@ impl ServerPool {
     ) -> Self {
         let state = FailoverState { passed_over: vec![Moment::ZERO; config.uris.len()], ..FailoverState::default() };
         Self {
-            domain: None,
+            outage_advice: None,
+            is_needed: AtomicBool::new(false),
             last_read,
             config: Arc::new(config),
             clock,
@@ -122,6 +126,23 @@ impl ServerPool {
 
     /// Returns the pool that logs in to a domain's controllers with the same account.
     pub(super) fn for_controllers(self: &Arc<Self>, domain: &str, uris: &[LdapUri]) -> Arc<Self> {
+        self.pool_of(uris, || {
+            let remedy = "check its controllers and the firewall, or add a reachable controller to directory.uris";
+            (format!("no controller of domain {} is reachable", Escaped(domain)), remedy.to_owned())
+        })
+    }
+
+    /// Returns the pool for the configured servers on the ports that have all attributes.
+    pub(super) fn without_catalog(self: &Arc<Self>) -> Arc<Self> {
+        let uris: Vec<_> = self.config.uris.iter().map(of_controller).collect();
+        self.pool_of(&uris, || {
+            let cause =
+                "the servers in directory.uris answer only as global catalog, which lacks the state of accounts";
+            (cause.to_owned(), "permit the bridge to reach them on port 636, or on 389 with StartTLS".to_owned())
+        })
+    }
+
+    fn pool_of(self: &Arc<Self>, uris: &[LdapUri], advice: impl FnOnce() -> (String, String)) -> Arc<Self> {
         let mut domains = self.domains();
         if let Some(known) = domains.iter().chain([self]).find(|pool| pool.config.uris == uris) {
             return Arc::clone(known);
@@ -129,7 +150,7 @@ impl ServerPool {
         let config = LdapConfig { uris: uris.to_vec(), ..LdapConfig::clone(&self.config) };
         let logins = domains.first().map(|other| Arc::clone(&other.logins)).unwrap_or_default();
         let pool = Self::sharing(config, self.clock, logins, Arc::clone(&self.last_read));
-        let pool = Arc::new(Self { domain: Some(domain.to_owned()), ..pool });
+        let pool = Arc::new(Self { outage_advice: Some(advice()), ..pool });
         domains.push(Arc::clone(&pool));
         pool
     }
@@ -139,10 +160,14 @@ impl ServerPool {
         self.domains().retain(|pool| is_current(&pool.config.uris));
     }
 
-    /// Returns the pool that speaks for the directory's health: the first that is unreachable, or else this one.
+    /// Returns the pool that speaks for the directory's health: the first that is needed and unreachable, or else this one.
     pub(super) fn worst(self: &Arc<Self>) -> Arc<Self> {
-        let is_down = |pool: &&Arc<Self>| matches!(pool.reach(), Reachability::Unreachable { .. });
+        let is_down = |pool: &&Arc<Self>| pool.is_needed() && matches!(pool.reach(), Reachability::Unreachable { .. });
         Arc::clone([self].into_iter().chain(self.domains().iter()).find(is_down).unwrap_or(self))
+    }
+
+    fn is_needed(&self) -> bool {
+        self.outage_advice.is_none() || self.is_needed.load(Ordering::Relaxed)
     }
 
     fn domains(&self) -> std::sync::MutexGuard<'_, Vec<Arc<Self>>> {
@@ -167,8 +192,46 @@ impl ServerPool {
         *self.logins.lock().await = None;
     }
 
-    /// Runs a search whose base these servers must have.
+    /// Runs a search whose base these servers must have, and whose answer is needed.
     pub(super) async fn search(self: &Arc<Self>, search: &Search<'_>) -> Result<SearchResults, Unavailable> {
+        self.is_needed.store(true, Ordering::Relaxed);
+        self.search_here(search).await
+    }
+
+    /// Like [`Self::search`], for an answer that may not be needed. A firewall makes every attempt to connect last until
+    /// its timeout, so once one has failed, the further ones run in the background.
+    pub(super) async fn probe(self: &Arc<Self>, search: &Search<'_>) -> Result<SearchResults, Unavailable> {
+        if self.outage_advice.is_none() {
+            return self.search_here(search).await;
+        }
+        if let Reachability::Unreachable { reason, .. } = self.reach() {
+            // The lock is held during an attempt.
+            if self.state.try_lock().is_ok() {
+                drop(self.connect_in_background());
+            }
+            return Err(Unavailable { reason });
+        }
+        let limit = self.config.connect_timeout;
+        if tokio::time::timeout(limit, self.connect_in_background()).await.is_err() {
+            self.missed(&format!("no controller has answered within {limit:?}"));
+        }
+        match self.reach() {
+            Reachability::Unreachable { reason, .. } => Err(Unavailable { reason }),
+            Reachability::Untried | Reachability::Reachable { .. } => self.search_here(search).await,
+        }
+    }
+
+    /// The outcome shows in [`Self::reach`].
+    fn connect_in_background(self: &Arc<Self>) -> JoinHandle<()> {
+        let servers = Arc::clone(self);
+        tokio::spawn(async move {
+            if let Ok((_, connection)) = servers.connection().await {
+                servers.reached(&connection);
+            }
+        })
+    }
+
+    async fn search_here(self: &Arc<Self>, search: &Search<'_>) -> Result<SearchResults, Unavailable> {
         let mut found = self.search_or_refer(search).await?;
         found.referral.take().map_or(Ok(found), |reason| Err(Unavailable { reason }))
     }
@@ -209,6 +272,7 @@ impl ServerPool {
     }
 
     fn reached(&self, connection: &Connection) {
+        self.is_needed.store(false, Ordering::Relaxed);
         let server = Some(connection.server().to_string());
         *self.reach.lock().unwrap_or_else(PoisonError::into_inner) = Reachability::Reachable { server };
     }
@@ -311,41 +375,36 @@ impl ServerPool {
             },
             |(cause, remedy)| format!("{cause} -> {remedy}"),
         );
-        tracing::warn!(
-            event = "directory_unreachable", reason = %reasons, wait_s = wait.as_secs(),
-            "messages that need a sender lookup are held: {why}"
-        );
+        if self.is_needed() {
+            tracing::warn!(
+                event = "directory_unreachable", reason = %reasons, wait_s = wait.as_secs(),
+                "messages that need a sender lookup are held: {why}"
+            );
+        } else {
+            tracing::debug!(event = "directory_unreachable", reason = %reasons, "another domain is unreachable: {why}");
+        }
         self.missed(&reasons);
         Err(Unavailable { reason: reasons })
     }
 
-    /// Connects and logs in, unless any server recently refused this password. Attempts are serialized.
+    /// Connects and logs in, unless any server recently refused this password. Logins are serialized.
     async fn open(&self, server: &LdapUri) -> Result<Connection, ConnectError> {
-        let mut refused = self.logins.lock().await;
         let password = self.password().await.map_err(|why| {
             ConnectError::Failed(LdapFailure { kind: LdapFailureKind::Lost, reason: format!("{server}: {why}") })
         })?;
-        let now = self.clock.now();
-        if let Some(refused) = refused.as_ref().filter(|refused| refused.until > now && refused.password == password) {
-            return Err(ConnectError::Resting(refused.reason.clone()));
-        }
-        // Pass the password that was just read, in case the file changes before the bind.
-        let config =
-            LdapConfig { password: PasswordSource::Given(password.clone()), ..LdapConfig::clone(&self.config) };
-        let opened = Connection::open(server, &Arc::new(config)).await;
+        self.check_not_resting(self.logins.lock().await.as_ref(), &password)?;
+        // Without the lock, so that a domain behind a firewall does not delay the others.
+        let transport = Transport::open(server, &self.config).await;
+        let mut refused = self.logins.lock().await;
+        self.check_not_resting(refused.as_ref(), &password)?;
+        let opened = async { transport?.log_in(password.clone()).await }.await;
         *self.advice.lock().unwrap_or_else(PoisonError::into_inner) = match opened.as_ref().map_err(|it| &it.kind) {
             Err(LdapFailureKind::Tls(advice)) => Some((advice.cause.clone(), advice.remedy.clone())),
             Err(LdapFailureKind::Login(meaning)) => Some((
                 format!("the directory refuses the login{}", meaning.map(|it| format!(": {it}")).unwrap_or_default()),
                 "correct the account, or bind_dn and its password in [directory]; then run mqbridge reload".to_owned(),
             )),
-            Err(_) => self.domain.as_deref().map(|domain| {
-                (
-                    format!("no controller of domain {} is reachable", Escaped(domain)),
-                    "check its controllers and the firewall, or add a reachable controller to directory.uris"
-                        .to_owned(),
-                )
-            }),
+            Err(_) => self.outage_advice.clone(),
             Ok(_) => None,
         };
         match opened {
@@ -361,6 +420,11 @@ impl ServerPool {
             }
             Err(failure) => Err(ConnectError::Failed(failure)),
         }
+    }
+
+    fn check_not_resting(&self, refused: Option<&RefusedLogin>, password: &Password) -> Result<(), ConnectError> {
+        let resting = refused.filter(|refused| refused.until > self.clock.now() && refused.password == *password);
+        resting.map_or(Ok(()), |refused| Err(ConnectError::Resting(refused.reason.clone())))
     }
 
     /// Returns the password from the file, or the previous one while the file is unusable.

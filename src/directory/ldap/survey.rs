@@ -4,12 +4,12 @@ use super::super::Unavailable;
 use super::connection::{Scope, Search};
 use super::forest::Domain;
 use super::searching::Wanted;
-use super::{LdapDirectory, dn, filter, logon};
+use super::{LdapDirectory, filter, logon};
 use crate::config::LdapUri;
 use crate::config::problem::Escaped;
 use crate::directory::registration::how_to_enable;
 
-const SIGNERS: &str = "(&(objectClass=user)(mSMQSignCertificates=*))";
+pub(super) const SIGNERS: &str = "(&(objectClass=user)(mSMQSignCertificates=*))";
 
 /// Counts of the MSMQ objects that the configured account can read in the directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl LdapDirectory {
             users: self.count(SIGNERS).await?,
             machines: self.count(&filter::class("mSMQConfiguration")).await?,
             queues: self.count(&filter::class("mSMQQueue")).await?,
-            is_registered: self.queue_manager_named(own_name).await?.is_some(),
+            is_registered: self.queue_manager_named(own_name, Wanted::ReachableOne).await?.is_some(),
         })
     }
 
@@ -65,23 +65,18 @@ impl LdapDirectory {
         self.below_base(filter, &["1.1"], Wanted::Reachable).await.map(|found| found.len())
     }
 
-    /// Returns a warning for each kind of sender that the bridge would not treat as Windows does.
+    /// Returns a warning for each kind of sender that the bridge cannot look up, or that Windows would refuse.
     pub(crate) async fn forest_warnings(&self) -> Result<Vec<String>, Unavailable> {
         let base = &self.servers.config().base_dn;
         let mut warnings = Vec::new();
         for domain in &self.forest().await?.domains {
             let name = &domain.name;
-            let start = match dn::domain(base) {
-                Some(of_base) if of_base == domain.dn => base,
-                _ if dn::is_within(&domain.dn, &dn::identity(base)) => &domain.dn,
-                _ => {
-                    warnings.push(format!(
-                        "domain {name} ({}) is not below base_dn, so the bridge does not know its users, groups and \
-                         machines",
-                        domain.dn
-                    ));
-                    continue;
-                }
+            let Some(start) = domain.part_below(base) else {
+                warnings.push(format!(
+                    "domain {name} ({}) is not below base_dn, so the bridge does not know its users, groups and machines",
+                    domain.dn
+                ));
+                continue;
             };
             let inspected = async {
                 self.inspect_signers(start, &mut warnings).await?;
@@ -98,12 +93,11 @@ impl LdapDirectory {
         let search =
             Search { base, scope: Scope::Subtree, filter: SIGNERS, attributes: &logon::ATTRIBUTES, control: None };
         for signer in self.search_controller(&search).await? {
-            let state = self.state_of(&signer).await?;
             if self.is_unused_bridge_account(&signer).await? {
                 warnings.push(format!(
                     "the account {} of a bridge is disabled, and has never had a password. Bridges accept \
                      its signatures, but Windows does not. If that bridge signs, {}",
-                    state.name,
+                    self.account_name(&signer).await?,
                     how_to_enable(signer.text("sAMAccountName")?.unwrap_or_default(), true)
                 ));
             }

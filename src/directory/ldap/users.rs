@@ -1,88 +1,56 @@
-//! Looks up users, their groups and their certificates in Active Directory.
+//! Looks up users and their certificates in Active Directory.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::super::published::{SignCertificates, read_sign_certificates};
-use super::super::{Answer, Unavailable, User};
-use super::connection::{Scope, Search};
-use super::forest::Domain;
-use super::names::{SIDS_PER_SEARCH, is_builtin, sid_of};
+use super::super::{Answer, Unavailable, User, UserDetail, UserKey, UserQuery};
+use super::names::sid_of;
 use super::searching::Wanted;
 use super::{Entry, LdapDirectory, filter, only};
 use crate::config::problem::Escaped;
-use crate::mqqb::wire::Sid;
 
 impl LdapDirectory {
-    /// Looks up the user that matches `filter` (MS-MQDSSM 3.1.6.4.6). Computers count as users, because services
-    /// without their own account send as the computer.
-    pub(super) async fn user_entry(&self, filter: String, wanted: Wanted<'_>) -> Result<Option<Entry>, Unavailable> {
-        const ATTRIBUTES: [&str; 3] = ["objectSid", "sAMAccountName", "mSMQSignCertificates"];
+    /// Looks up a user (MS-MQDSSM 3.1.6.4.6). Computers count as users, because services without their own account send
+    /// as the computer.
+    pub(super) async fn user_entry(&self, query: &UserQuery) -> Result<Option<Entry>, Unavailable> {
+        const ATTRIBUTES: [&str; 4] = ["objectSid", "sAMAccountName", "mSMQSignCertificates", "userAccountControl"];
+        let (filter, wanted) = match &query.key {
+            UserKey::Certificate(digest) => (filter::bytes("mSMQDigests", &digest.0), Wanted::One),
+            UserKey::Sid(sid) => {
+                let sids = std::slice::from_ref(sid);
+                let is_optional = query.detail == UserDetail::ReachableCertificates;
+                let wanted = if is_optional { Wanted::ReachableSids(sids) } else { Wanted::Sids(sids) };
+                (filter::bytes("objectSid", sid.as_wire()), wanted)
+            }
+        };
         let found =
             self.below_base(&filter::and(&[filter::class("user"), filter.clone()]), &ATTRIBUTES, wanted).await?;
         only(found, &format!("the user with {filter}"))
     }
 
-    pub(super) async fn find_user(&self, filter: String, wanted: Wanted<'_>) -> Answer<User> {
-        let Some(entry) = self.user_entry(filter, wanted).await? else { return Ok(None) };
+    pub(super) async fn find_user(&self, query: &UserQuery) -> Answer<User> {
+        let Some(entry) = self.user_entry(query).await? else { return Ok(None) };
         let sid = entry.value("objectSid")?;
         let sid = sid.ok_or_else(|| entry.damaged("objectSid", "is missing, or may not be read"))?;
-        let sid = sid_of(&entry, "objectSid", sid)?;
-        let name = self.account_name(&entry).await?;
-        let group_sids = self.group_sids(&entry.dn).await?;
-        let groups = self.group_names(&group_sids).await?;
         let (certificates, has_damaged_certificates) = certificates(&entry);
-        Ok(Some(Arc::new(User { sid, name, groups, group_sids, certificates, has_damaged_certificates })))
-    }
-
-    /// Returns a user's direct and nested groups, as a machine in the bridge's domain would find them in its token.
-    async fn group_sids(&self, dn: &str) -> Result<Vec<Sid>, Unavailable> {
-        // Only a base search returns these. The second has the universal groups of all domains (MS-ADTS 3.1.1.4.5.20).
-        const ATTRIBUTE: &str = "tokenGroups";
-        const UNIVERSAL: &str = "tokenGroupsGlobalAndUniversal";
-        let entry = self.account_object(dn, &[ATTRIBUTE, UNIVERSAL]).await?;
-        let sids = entry.values(ATTRIBUTE);
-        // Every user has a primary group, so an empty list means that access was denied.
-        if sids.is_empty() {
-            let reason = format!("the groups of {} ({ATTRIBUTE}) may not be read", Escaped(dn));
-            return Err(Unavailable { reason });
-        }
-        let sids = sids.iter().chain(entry.values(UNIVERSAL).iter().filter(|sid| !sids.contains(sid)));
-        let mut sids = sids.map(|sid| sid_of(&entry, ATTRIBUTE, sid)).collect::<Result<Vec<_>, _>>()?;
-        let forest = self.forest().await?;
-        if let Some(own) =
-            forest.domains.first().filter(|own| own.is_own && forest.domain_of(dn).is_some_and(|it| !it.is_own))
-        {
-            // An administrator of another domain is not one here, although the SID is the same.
-            sids.retain(|sid| !is_builtin(sid));
-            self.add_local_groups(own, dn, &mut sids).await?;
-        }
-        Ok(sids)
-    }
-
-    /// Adds the domain local groups that contain a user of another domain, or one of its groups.
-    async fn add_local_groups(&self, domain: &Domain, user: &str, sids: &mut Vec<Sid>) -> Result<(), Unavailable> {
-        /// `GROUP_TYPE_RESOURCE_GROUP` and `GROUP_TYPE_SECURITY_ENABLED` (MS-ADTS 2.2.12).
-        const IS_LOCAL: &str = "(groupType=-2147483644)";
-        let mut members = vec![user.to_owned()];
-        members.extend(self.groups(sids).await?.iter().map(|group| group.dn.clone()));
-        while !members.is_empty() {
-            let some = members.drain(..members.len().min(SIDS_PER_SEARCH));
-            let any: Vec<_> = some.map(|member| filter::text("member", &member)).collect();
-            let filter = &filter::and(&[IS_LOCAL.to_owned(), filter::or(&any)]);
-            let search =
-                Search { base: &domain.dn, scope: Scope::Subtree, filter, attributes: &["objectSid"], control: None };
-            for group in self.search_controller(&search).await? {
-                let sid = sid_of(&group, "objectSid", group.value("objectSid")?.unwrap_or(&Bytes::new()))?;
-                // Groups can contain each other.
-                if !sids.contains(&sid) {
-                    sids.push(sid);
-                    members.push(group.dn);
-                }
-            }
-        }
-        Ok(())
+        let mut user = User {
+            sid: sid_of(&entry, "objectSid", sid)?,
+            name: entry.dn.clone(),
+            groups: Vec::new(),
+            group_sids: Vec::new(),
+            certificates,
+            has_damaged_certificates,
+        };
+        let list = match &query.detail {
+            UserDetail::Certificates | UserDetail::ReachableCertificates => return Ok(Some(Arc::new(user))),
+            UserDetail::Access(list) => Some(list),
+            UserDetail::All => None,
+        };
+        user.name = self.account_name(&entry).await?;
+        self.add_groups(&mut user, &entry.dn, list).await?;
+        Ok(Some(Arc::new(user)))
     }
 }
 

@@ -1,7 +1,8 @@
 """The read-only controllers of an imitated forest, which answer only what MS-ADTS promises. Samba has no child domains.
 
-Arguments: the servers' certificate and key, the users' certificate, and the numbers of the controllers that run.
-Number 9 is a server outside the forest, and number 12 has the cipher suites of Server 2012 R2. Each login prints its
+Arguments: the servers' certificate and key, the users' certificate, the machines' mSMQEncryptKey, and the numbers of
+the controllers that run. Number 9 is a server outside the forest, and number 12 has the cipher suites of Server 2012 R2.
+Further arguments close a port on all of them, as in ":3269", or withhold a right of schema.py. Each login prints its
 server's address. The program ends when its input closes.
 """
 
@@ -15,6 +16,7 @@ from pathlib import Path
 
 import objects
 from ber import Element, encode, parse, read
+from schema import RIGHTS
 from searches import View, matches
 
 BIND, SEARCH, START_TLS = 0x60, 0x63, 0x77
@@ -42,7 +44,7 @@ def search(view: View, request: list[Element], with_sids: bool) -> Iterator[byte
         shown = []
         for _, name in parse(request[7][1]):
             values = attributes.get(name.decode().lower(), [])
-            if with_sids and name == b"nCName":  # MS-ADTS 3.1.1.3.4.1.5
+            if with_sids and values and name == b"nCName":  # MS-ADTS 3.1.1.3.4.1.5
                 n = objects.DOMAINS.get(values[0].decode())
                 values = [b"<GUID=0>;" + (f"<SID=S-1-5-21-{n}-{n}-{n}>;".encode() if n else b"") + values[0]]
             if values:
@@ -52,9 +54,8 @@ def search(view: View, request: list[Element], with_sids: bool) -> Iterator[byte
     yield result(0x65)
 
 
-def serve(stream: socket.socket, tls: ssl.SSLContext, domain: str) -> None:
+def serve(stream: socket.socket, tls: ssl.SSLContext, view: View) -> None:
     address, port = stream.getsockname()
-    view = View(domain, port in (3268, 3269))
     # A client may refuse the certificate, or leave at any time.
     with contextlib.suppress(OSError):
         if port in (636, 3269):
@@ -74,24 +75,26 @@ def serve(stream: socket.socket, tls: ssl.SSLContext, domain: str) -> None:
                 incoming = stream.makefile("rb")
 
 
-def accept(listener: socket.socket, tls: ssl.SSLContext, domain: str) -> None:
+def accept(listener: socket.socket, tls: ssl.SSLContext, view: View) -> None:
     while True:
-        threading.Thread(target=serve, args=(listener.accept()[0], tls, domain), daemon=True).start()
+        threading.Thread(target=serve, args=(listener.accept()[0], tls, view), daemon=True).start()
 
 
 def main() -> None:
-    certificate, key, users_certificate, *running = sys.argv[1:]
-    objects.create(Path(users_certificate).read_bytes())
+    certificate, key, users_certificate, keys, *rest = sys.argv[1:]
+    objects.create(Path(users_certificate).read_bytes(), Path(keys).read_bytes())
+    unreadable = frozenset().union(*(RIGHTS[it] for it in rest if it.startswith("Read")))
     domains = {number: domain for domain, number in objects.DOMAINS.items()}
-    for number in map(int, running):
+    for number in (int(it) for it in rest if it.isdigit()):
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(certificate, key)
         if number == 12:
             tls.maximum_version = ssl.TLSVersion.TLSv1_2
             tls.set_ciphers("ECDHE-RSA-AES256-SHA384:ECDHE-RSA-AES128-SHA256:AES256-GCM-SHA384")
-        for port in (389, 636, 3268, 3269):
+        for port in (it for it in (389, 636, 3268, 3269) if f":{it}" not in rest):
             listener = socket.create_server((f"127.0.0.{number}", port))
-            threading.Thread(target=accept, args=(listener, tls, domains.get(number, "")), daemon=True).start()
+            view = View(domains.get(number, ""), port in (3268, 3269), unreadable)
+            threading.Thread(target=accept, args=(listener, tls, view), daemon=True).start()
     print("ready", flush=True)
     sys.stdin.read()
 

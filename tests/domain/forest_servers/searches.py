@@ -11,9 +11,8 @@ from objects import (
     UNIVERSAL,
     Attributes,
 )
+from schema import IN_CATALOG
 
-# These lack isMemberOfPartialAttributeSet in MS-ADA1 to MS-ADA3.
-NOT_IN_CATALOG = ("accountexpires", "pwdlastset", "logonhours")
 BASE, ONE_LEVEL, SUBTREE = range(3)
 
 
@@ -45,10 +44,16 @@ def memberships(dn: str, groups: list[str]) -> list[bytes]:
     return [OBJECTS[it]["objectsid"][0] for it in found[1:]]
 
 
+def primary_group(dn: str) -> list[bytes]:
+    """Domain Users, which every account has."""
+    return [own[:-4] + (513).to_bytes(4, "little") for own in OBJECTS[dn].get("objectsid", [])]
+
+
 class View:
     """One port of the controller of `domain`."""
 
-    def __init__(self, domain: str, is_catalog: bool) -> None:
+    def __init__(self, domain: str, is_catalog: bool, unreadable: frozenset[str]) -> None:
+        self.unreadable = unreadable
         self.domain = domain
         self.is_catalog = is_catalog
         self.partitions = [CONFIGURATION, *(DOMAINS if is_catalog else [domain])]
@@ -75,8 +80,7 @@ class View:
     def read(self, dn: str, scope: int) -> Attributes:
         attributes = dict(OBJECTS[dn])
         if self.is_catalog:
-            for name in NOT_IN_CATALOG:
-                attributes.pop(name, None)
+            attributes = {name: values for name, values in attributes.items() if name in IN_CATALOG}
             if attributes.get("grouptype") != [UNIVERSAL]:
                 attributes.pop("member", None)
         if scope == BASE:
@@ -84,6 +88,6 @@ class View:
             kinds = {name: it["grouptype"][0] for name, it in OBJECTS.items() if "grouptype" in it}
             own = [it for it in kinds if partition_of(it) == self.domain]
             wide = [it for it, kind in kinds.items() if kind == UNIVERSAL or (kind == GLOBAL and it in own)]
-            attributes["tokengroups"] = memberships(dn, own)
+            attributes["tokengroups"] = memberships(dn, own) + primary_group(dn)
             attributes["tokengroupsglobalanduniversal"] = memberships(dn, wide)
-        return attributes
+        return {name: values for name, values in attributes.items() if name not in self.unreadable}

@@ -1,0 +1,49 @@
+//! When a message is checked. Its sender is judged once, when the message reaches its first queue, so a later check
+//! relies on what was found then.
+
+use crate::bridge::routes::authentication_flags::AuthenticationFlags;
+use crate::mqqb::wire::{MessageClass, UserMessage};
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Occasion {
+    /// Also an import, because a file proves nothing.
+    #[default]
+    Arrival,
+    /// The message comes from a queue on Windows.
+    Pull,
+    /// An operator returns a stored message to a route.
+    Replay {
+        /// In Unix seconds.
+        received_at: u64,
+        marks: AuthenticationFlags,
+        /// Whether the route's queue has admitted the message with the access lists that it still has.
+        has_passed_lists: bool,
+    },
+}
+
+impl Occasion {
+    /// Returns whether the directory had the message's certificate for its sender.
+    pub(super) const fn has_proven_sender(self) -> bool {
+        matches!(self, Self::Replay { marks: AuthenticationFlags { authenticated: true, .. }, .. })
+    }
+
+    pub(super) const fn has_passed_lists(self) -> bool {
+        matches!(self, Self::Replay { has_passed_lists: true, .. })
+    }
+
+    /// Returns whether the sender's account has been accepted. A dead letter on Windows may have been denied access.
+    pub(super) fn has_accepted_account(self, message: &UserMessage) -> bool {
+        match self {
+            Self::Pull => message.properties.class != MessageClass::NACK_ACCESS_DENIED,
+            Self::Arrival | Self::Replay { .. } => self.has_proven_sender(),
+        }
+    }
+
+    /// Runs a check that depends on the time. A stored message also passes if it would have passed on arrival.
+    pub(super) fn in_time<T, E>(self, now: u64, check: impl Fn(u64) -> Result<T, E>) -> Result<T, E> {
+        check(now).or_else(|error| match self {
+            Self::Replay { received_at, .. } => check(received_at),
+            Self::Arrival | Self::Pull => Err(error),
+        })
+    }
+}
