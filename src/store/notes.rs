@@ -12,6 +12,8 @@ use super::{Store, StoreError, answer, schema};
 
 /// The prefix of the notes for [`Store::guid_senders`].
 const GUID_SENDER: u8 = b'g';
+/// The key of the note for [`Store::imported_until`].
+const IMPORTED: &[u8] = b"i";
 
 /// Category of a note. Each category has its own key space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +30,23 @@ impl NoteCategory {
             Self::Machine => b'm',
             Self::Queue => b'q',
         }
+    }
+}
+
+/// What the bridge remembers about the queue of a route from MSMQ.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RouteNote {
+    AccessLists,
+    ExpiryAlert,
+}
+
+impl RouteNote {
+    fn key(self, queue: &str) -> Vec<u8> {
+        let prefix = match self {
+            Self::AccessLists => b"a",
+            Self::ExpiryAlert => b"e",
+        };
+        [prefix, queue.as_bytes()].concat()
     }
 }
 
@@ -104,6 +123,38 @@ impl Store {
     pub(crate) fn guid_senders(&self) -> Result<Vec<[u8; 16]>, StoreError> {
         let notes = self.writer.shared.read(|transaction| read(transaction, GUID_SENDER))?;
         Ok(notes.into_iter().filter_map(|(key, _)| key.try_into().ok()).collect())
+    }
+
+    pub(crate) fn note_route(
+        &self,
+        subject: RouteNote,
+        queue: &str,
+        value: Vec<u8>,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
+        self.note(vec![Note { key: subject.key(queue), value: Some(value) }])
+    }
+
+    pub(crate) fn route_note(&self, subject: RouteNote, queue: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        self.read_note(&subject.key(queue))
+    }
+
+    /// Records that a message with this time of receipt is about to be imported.
+    pub(crate) async fn note_import(&self, received_at: u64) -> Result<(), StoreError> {
+        if self.imported_until()? >= Some(received_at) {
+            return Ok(());
+        }
+        self.note(vec![Note { key: IMPORTED.to_vec(), value: Some(received_at.to_be_bytes().into()) }]).await
+    }
+
+    /// Returns the latest time of receipt among all imported messages.
+    pub(crate) fn imported_until(&self) -> Result<Option<u64>, StoreError> {
+        Ok(self.read_note(IMPORTED)?.and_then(|value| value.first_chunk().copied()).map(u64::from_be_bytes))
+    }
+
+    fn read_note(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.writer.shared.read(|transaction| {
+            Ok(transaction.open_table(schema::NOTES)?.get(key)?.map(|value| value.value().to_vec()))
+        })
     }
 
     /// Returns all committed notes of a category.

@@ -59,6 +59,14 @@
 //!            0   u8   't', a broker's queue        -> JSON: how often its route has returned messages, and why
 //!            1   …    as for 'w'
 //!
+//!            0   u8   'a', a route's queue         -> 0   u64  since when it has had its access lists
+//!            1   …    its name in lower case          8   …    those lists as text
+//!
+//!            0   u8   'e', a route's queue         -> the destination for which it has warned of expiry
+//!            1   …    as for 'a'
+//!
+//!            0   u8   'i'                          -> u64 the latest time of receipt of an imported message
+//!
 //!            0   u8   'r', a reservation           -> u64 when it was made, seconds since 1970 (UTC)
 //!            1   16   source GUID, as on the wire
 //!            17  u32  message ordinal / 4096

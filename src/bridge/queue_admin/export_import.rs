@@ -207,6 +207,9 @@ impl Import {
 
     pub(crate) async fn put_routed(&mut self, records: Vec<RoutedRecord>) -> Result<(), QueueError> {
         self.queues.check_not_stopping()?;
+        if let Some(latest) = records.iter().map(|routed| routed.record.received_at).max() {
+            self.queues.store.note_import(latest).await?;
+        }
         let mut stored = Vec::with_capacity(records.len());
         for RoutedRecord { mut record, route } in records {
             let size = record.frame.len() as u64;

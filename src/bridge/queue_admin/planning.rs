@@ -14,9 +14,10 @@ use super::{Condition, Filter, QueueAdmin, Selector};
 use crate::bridge::encryption::decryptor::DecryptionRequester;
 use crate::bridge::msmq_out::transmitter::IN_DOUBT;
 use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::rejection::RefusalCode;
 use crate::bridge::security_checks::diagnosis::RefusalDiagnosis;
-use crate::bridge::security_checks::{NotAdmitted, SecurityChecker, SessionLiveness};
+use crate::bridge::security_checks::{NotAdmitted, Occasion, SecurityChecker, SessionLiveness};
 use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::queue_names::{REFUSED, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE};
@@ -148,7 +149,7 @@ impl QueueAdmin {
                 return Box::pin(self.protect(message, sender.as_ref(), &destination)).await.map(Admitted::Outgoing);
             }
             (QueueKind::Route, Some(route), _) => self.admit_to_route(candidate, &route, is_unchecked).await,
-            (QueueKind::SubQueue, Some(route), Some(message)) => self.check_security(message, &route).await,
+            (QueueKind::SubQueue, Some(route), Some(message)) => self.check_security(candidate, message, &route).await,
             // A route that is configured later would forward it.
             (QueueKind::Route | QueueKind::NoRoute | QueueKind::SubQueue | QueueKind::Journal, _, Some(_)) => Err(
                 MoveRefusal::Other(format!("it failed on arrival, and no route of {} could check it again", to.name)),
@@ -172,7 +173,7 @@ impl QueueAdmin {
             Some(StoredPacket::Session(message))
                 if is_unchecked || SecurityChecker::is_needed_again(message, route) =>
             {
-                self.check_security(message, route).await?
+                self.check_security(candidate, message, route).await?
             }
             _ => stored.marks,
         };
@@ -199,13 +200,33 @@ impl QueueAdmin {
         }
     }
 
-    /// Checks signature, sender, access and encryption as on arrival, and returns what was verified.
-    async fn check_security(&self, message: &UserMessage, route: &RouteEntry) -> Result<u8, MoveRefusal> {
+    /// Returns what has been settled about a message's sender.
+    fn occasion(&self, candidate: &Candidate<'_>, route: &RouteEntry) -> Result<Occasion, MoveRefusal> {
+        let StoredMessage { received_at, marks, may_be_repeated, ref reason, .. } = *candidate.stored;
+        // Anybody can write marks into a file. An import flags each message as a possible repeat.
+        let may_be_imported =
+            may_be_repeated && self.store.imported_until().map_err(MoveRefusal::other)? >= Some(received_at);
+        let Some(from) = candidate.from.filter(|_| !may_be_imported) else { return Ok(Occasion::Arrival) };
+        let admitted_by = reason.as_ref().map_or(from.whole(), |why| &why.origin);
+        let has_passed_lists = !candidate.may_be_unchecked()
+            && admitted_by.to_lowercase() == route.path()
+            && route.has_same_lists_as_at(received_at, &self.store);
+        Ok(Occasion::Replay { received_at, marks: AuthenticationFlags::from_bits(marks), has_passed_lists })
+    }
+
+    /// Checks signature, sender, access and encryption, as far as they are not settled. Returns what was verified.
+    async fn check_security(
+        &self,
+        candidate: &Candidate<'_>,
+        message: &UserMessage,
+        route: &RouteEntry,
+    ) -> Result<u8, MoveRefusal> {
         if !SecurityChecker::is_needed(message, route) {
             return Ok(0);
         }
         let (_running, mut liveness) = SessionLiveness::begin();
-        match self.checker.examine(message, route, DecryptionRequester::Route, &mut liveness).await {
+        let checker = self.checker.on(self.occasion(candidate, route)?);
+        match checker.examine(message, route, DecryptionRequester::Route, &mut liveness).await {
             Ok(verified) => Ok(verified.marks.to_bits()),
             Err(NotAdmitted::Later(reason)) => Err(MoveRefusal::Other(reason)),
             Err(NotAdmitted::Refused(rejection)) => {

@@ -3,6 +3,7 @@
 //! [`BodyHandling`] is the mode. `security_checks` applies it when a message arrives, and `amqp_out::preparation` when
 //! the message is published. [`RouteTable`] finds the route of a queue.
 
+mod access_history;
 pub(super) mod active_routes;
 pub(super) mod admission;
 pub(super) mod authentication_flags;

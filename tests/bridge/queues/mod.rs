@@ -9,6 +9,7 @@ mod expiry;
 mod explain;
 mod failed;
 mod journal;
+mod judged_once;
 mod moving;
 mod quotas;
 mod refusal_exchange;

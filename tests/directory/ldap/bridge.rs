@@ -4,10 +4,11 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use connector_api::memory::MemoryBroker;
-use mqbridge::bridge::{Bridge, BridgeParts};
+use mqbridge::bridge::{Bridge, BridgeParts, ReplayRequest};
 use mqbridge::directory::cached::CachedDirectory;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::mqqb::wire::{
@@ -21,6 +22,7 @@ use super::ber::entry;
 use super::fake_domain::{alice, but, domain, senders};
 use super::server::{FakeServer, ScriptedResponse};
 use crate::harness::bridge::{self, RunningBridge};
+use crate::harness::orders_route::replay;
 use crate::harness::setup::{Builder, Setup};
 
 pub(crate) struct LdapBridge {
@@ -52,6 +54,7 @@ impl LdapBridge {
         let parts = BridgeParts {
             guid: super::fake_domain::win01(),
             directory: Some(Arc::new(cache.clone())),
+            clock: setup.clock.unwrap_or_else(Clock::start),
             ..setup.parts().await
         };
         let RunningBridge { bridge, address } = bridge::start(parts).await;
@@ -215,4 +218,32 @@ async fn a_message_waits_while_the_state_of_its_senders_account_may_not_be_read(
     setup.send(1, &alice()).await.unwrap();
     assert_eq!(setup.taken().await, 1);
     setup.bridge.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_failed_within_its_senders_logon_hours_can_be_replayed_outside_them() {
+    static HALF_A_DAY: AtomicI64 = AtomicI64::new(12 * 3600);
+    // This hour and the next, counted from Sunday. 1970 began on a Thursday.
+    let mut hours = [0_u8; 21];
+    for hour in [0, 1].map(|later| (Clock::start().unix_now() / 3600 + 4 * 24 + later) % 168) {
+        hours[hour as usize / 8] |= 1 << (hour % 8);
+    }
+    let server = FakeServer::new(but(move |search| {
+        let state: [(&str, &[&[u8]]); 4] = [
+            ("sAMAccountName", &[b"alice"]),
+            ("userAccountControl", &[b"512"]),
+            ("accountExpires", &[b"0"]),
+            ("logonHours", &[&hours]),
+        ];
+        search.wants("logonHours").then(|| ScriptedResponse::Entries(vec![entry(&search.base, &state)]))
+    }));
+    let mut by_day = LdapBridge::start(&server).await.restart(&server, "privacy = 'required'").await;
+    by_day.send(1, &alice()).await.unwrap();
+    by_day.setup.clock = Some(Clock::start().off_by(&HALF_A_DAY));
+    let at_night = by_day.restart(&server, "").await;
+    at_night.send(2, &alice()).await.unwrap();
+    let replayed = replay(&at_night.bridge, ReplayRequest::new("failed")).await.unwrap();
+    assert_eq!((replayed.messages, at_night.taken().await), (1, 1), "{replayed:?}");
+    assert!(replayed.skipped.keys().any(|why| why.contains("may not log on at this hour")), "{replayed:?}");
+    at_night.bridge.stop().await.unwrap();
 }
