@@ -12,6 +12,7 @@ use connector_api::{BrokerEntity, Connector};
 use super::{BridgeView, brokers};
 use crate::bridge::routes::RouteEntry;
 use crate::net::Stop;
+use crate::store::{RouteNote, Store};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,7 +38,7 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
     let active = view.active_routes.now();
     for route in active.routes.entries().iter().filter(|route| is_due(route)) {
         if !route.options.declare && !active.management.contains_key(&route.config.to.connector) {
-            warn(route, CANNOT_SEE);
+            warn_once(route, &view.internal.store);
         }
     }
 }
@@ -59,7 +60,7 @@ async fn check_new_routes(view: &BridgeView) {
         for route in routes {
             match review.as_ref().and_then(|it| it.keeps_expired.get(&route.config.name)) {
                 Some(false) => warn(route, DISCARDS),
-                None if !has_created_queue(route, connector.as_ref()).await => warn(route, CANNOT_SEE),
+                None if !has_created_queue(route, connector.as_ref()).await => warn_once(route, &view.internal.store),
                 _ => {}
             }
             route.is_expiry_checked.store(true, Ordering::Relaxed);
@@ -74,6 +75,17 @@ async fn has_created_queue(route: &RouteEntry, connector: &dyn Connector) -> boo
     let Some(name) = declared.and_then(|queue| queue.dead_letters) else { return false };
     let entities = [BrokerEntity::Exchange(name.clone()), BrokerEntity::Queue(name)];
     connector.missing(&entities, BROKER_TIMEOUT).await.is_ok_and(|missing| missing.is_empty())
+}
+
+/// The queue may well keep its dead letters, and then no repair could end an alert that came at every start.
+fn warn_once(route: &RouteEntry, store: &Store) {
+    let to = &route.config.to;
+    let destination = format!("{}\n{}\n{}", to.connector, to.exchange, to.routing_key).into_bytes();
+    if !store.route_note(RouteNote::ExpiryAlert, &route.path).is_ok_and(|noted| noted.as_ref() == Some(&destination)) {
+        warn(route, CANNOT_SEE);
+        // If the note is lost, the next start warns again.
+        drop(store.note_route(RouteNote::ExpiryAlert, &route.path, destination));
+    }
 }
 
 fn warn(route: &RouteEntry, finding: &str) {

@@ -1,0 +1,81 @@
+//! Sites that worked with version 0.5.0. Those that need a domain are in the target `domain`.
+
+use mqbridge::mqqb::wire::{UserHeader, UserMessage};
+use mqbridge::security::SignatureVersion;
+
+use crate::harness::broker::{Publisher, QueueConsumer};
+use crate::harness::process::{mqbridge, route};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::{Builder, Setup};
+use crate::harness::vectors::{self, certificate};
+use crate::harness::virtual_host::VirtualHost;
+
+fn run(setup: &Setup, arguments: &[&str]) -> String {
+    let output = mqbridge(arguments).arg("--config").arg(setup.config()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn verified_messages_are_replayed_after_their_sender_has_renewed_its_certificate() {
+    let host = VirtualHost::new();
+    let runtime = runtime();
+    runtime.block_on(async { QueueConsumer::declare(&host.uri(), "orders").await.unbind().await });
+    let from = "authenticate = 'required'\nignore_expiry = true";
+    let orders = route("orders", "orders", "k", from, "[on_failure]\nunroutable = ';failed'");
+    let user = "[[user]]\nsid = 'S-1-5-21-1552933431-374529340-4150820168-1104'\nname = 'a'\ncertificates = ['a.der']";
+    let builder = Builder::with_broker(&host.uri()).table("[directory]\nkind = 'file'").directory(user);
+    let setup = builder.route("orders", &orders).build();
+    setup.write("a.der", certificate("user-a-1024-internal").der());
+    let bridge = setup.spawn();
+    let signed = |ordinal| {
+        let mut order = UserMessage { security: vectors::message(b"").security, ..message("orders", ordinal) };
+        vectors::sign(&mut order, SignatureVersion::V2);
+        order
+    };
+    deliver(bridge.address, &[1, 2, 3].map(signed));
+    bridge.wait_for_events("message_set_aside", 3);
+
+    setup.write("a.der", certificate("user-a-2048-internal").der());
+    run(&setup, &["reload"]);
+    let consumer = runtime.block_on(QueueConsumer::declare(&host.uri(), "orders"));
+    let replayed = run(&setup, &["queue", "replay", "failed"]);
+    assert!(replayed.starts_with("3 messages"), "{replayed}");
+    assert!(runtime.block_on(consumer.receive(3)).iter().all(|it| it.flag("msmq-authenticated") == Some(true)));
+}
+
+#[test]
+fn a_route_that_cannot_see_the_dead_letter_exchange_alerts_once_and_not_at_each_start() {
+    let host = VirtualHost::new();
+    let runtime = runtime();
+    let client = runtime.block_on(Publisher::connect(&host.uri()));
+    let setup = Builder::with_broker(&host.uri()).build();
+    // Another destination is another risk.
+    for (ordinal, (queue, alerts)) in (1..).zip([("a", 1), ("a", 0), ("b", 1), ("b", 0)]) {
+        runtime.block_on(client.declare(queue, Some("dead")));
+        setup.write("routes/orders.toml", route("orders", "", queue, "", ""));
+        let mut bridge = setup.spawn();
+        let mut order = message("orders", ordinal);
+        order.user.time_to_be_received = 3600;
+        order.user.flags |= UserHeader::NEGATIVE_SOURCE_JOURNAL;
+        deliver(bridge.address, &[order]);
+        runtime.block_on(client.take(queue, 1));
+        bridge.signal("TERM");
+        assert!(bridge.wait().success());
+        assert_eq!(bridge.count("message_at_risk"), alerts, "start {ordinal}");
+    }
+}
+
+#[test]
+fn double_braces_keep_the_text_of_a_placeholder_in_a_header() {
+    let host = VirtualHost::new();
+    let runtime = runtime();
+    let consumer = runtime.block_on(QueueConsumer::declare(&host.uri(), "orders"));
+    let to = r#"headers = { template = "/{{queue}}/{{body_class}}", json = '{"a":{"b":"{queue}"}}' }"#;
+    let setup = Builder::with_broker(&host.uri()).route("orders", &route("orders", "orders", "k", "", to)).build();
+    let bridge = setup.spawn();
+    deliver(bridge.address, &[message("orders", 1)]);
+    let received = runtime.block_on(consumer.receive(1)).remove(0);
+    assert_eq!(received.text("template").unwrap(), "/{queue}/{body_class}");
+    assert_eq!(received.text("json").unwrap(), r#"{"a":{"b":"orders"}}"#);
+}
