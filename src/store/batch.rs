@@ -348,7 +348,7 @@ pub(super) fn apply(
                 batch.store_companions(companions, QuotaMode::Unlimited);
                 RequestOutcome::Removed(not_kept)
             }
-            Request::Transfer { transfer, .. } => RequestOutcome::Transferred(batch.transfer(transfer)?),
+            Request::Transfer { transfer, marks, .. } => RequestOutcome::Transferred(batch.transfer(transfer, *marks)?),
             Request::Requeue { from, items, reason, .. } => {
                 RequestOutcome::Requeued(batch.requeue(*from, items, reason)?)
             }

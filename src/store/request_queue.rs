@@ -87,6 +87,8 @@ pub(super) enum Request {
     },
     Transfer {
         transfer: Transfer,
+        /// Replaces the marks of the messages.
+        marks: Option<u8>,
         done: CompletionCallback<Transferred>,
     },
     Requeue {

@@ -101,8 +101,17 @@ impl Store {
     ///
     /// The move takes place even if the future is dropped.
     pub fn transfer(&self, transfer: Transfer) -> impl Future<Output = Result<Transferred, StoreError>> + Send + use<> {
+        self.transfer_with_marks(transfer, None)
+    }
+
+    /// Like [`Store::transfer`], and replaces the marks of the messages if there are new ones.
+    pub(crate) fn transfer_with_marks(
+        &self,
+        transfer: Transfer,
+        marks: Option<u8>,
+    ) -> impl Future<Output = Result<Transferred, StoreError>> + Send + use<> {
         let (done, outcome) = answer();
-        self.writer.shared.push(Request::Transfer { transfer, done });
+        self.writer.shared.push(Request::Transfer { transfer, marks, done });
         outcome
     }
 

@@ -37,6 +37,8 @@ pub(crate) struct PublishTicket {
     pub(crate) handed_over: Moment,
     /// The message, when its sender asked for acknowledgments.
     pub(crate) asks: Option<SessionMessage>,
+    /// See [`UndeliverableMessage::proof`].
+    pub(crate) proof: Option<u8>,
 }
 
 impl PublishTicket {
@@ -50,6 +52,7 @@ impl PublishTicket {
             class,
             reason,
             is_repeat: false,
+            proof: self.proof,
             refusal: None,
         }
     }

@@ -114,7 +114,10 @@ impl<'a> PublishPreparer<'a> {
             let message = undeliverable(&stored, None, MessageClass::NACK_DELETED, unreadable.to_string());
             PrepareError::Undeliverable(message, &self.route.config.refused)
         })?;
-        match self.translate(&stored, &packet, is_repeat).await {
+        let admitted = self.admit(&stored, &packet).await;
+        let proven = admitted.as_ref().ok().filter(|marks| marks.authenticated && packet.pulled().is_some());
+        let proof = proven.map(|marks| marks.to_bits());
+        match async { self.translate(&stored, &packet, admitted?, is_repeat).await }.await {
             Ok(translated) => {
                 let id = packet.message().id();
                 if translated.expiration.is_some() && packet.message().user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL) {
@@ -123,28 +126,33 @@ impl<'a> PublishPreparer<'a> {
                 let asks = packet.into_session().filter(|message| wants_answers(message));
                 let StoredMessage { position, frame: packet, received_at, .. } = stored;
                 let (size, handed_over) = (packet.len().max(translated.body.bytes().len()), self.handed_over);
-                Ok((translated, PublishTicket { position, id, packet, size, received_at, handed_over, asks }))
+                Ok((translated, PublishTicket { position, id, packet, size, received_at, handed_over, asks, proof }))
             }
             Err(StepError::Undeliverable { class, reason, destination, refusal }) => {
-                let message = UndeliverableMessage { refusal, ..undeliverable(&stored, Some(packet), class, reason) };
+                let message =
+                    UndeliverableMessage { proof, refusal, ..undeliverable(&stored, Some(packet), class, reason) };
                 Err(PrepareError::Undeliverable(message, destination))
             }
             Err(StepError::Later(fault)) => Err(PrepareError::Later(fault)),
         }
     }
 
+    /// Returns what is verified about the sender. A pulled message is checked only now.
+    async fn admit(&self, stored: &StoredMessage, packet: &StoredPacket) -> Result<AuthenticationFlags, StepError<'a>> {
+        let marks = AuthenticationFlags::from_bits(stored.marks);
+        let Some(pulled) = packet.pulled() else { return Ok(marks) };
+        // Boxed, so that its size does not add to the future of every other message.
+        Box::pin(self.pulled.admit(pulled, marks, self.route)).await.map_err(|why| self.not_forwarded(why))
+    }
+
     async fn translate(
         &mut self,
         stored: &StoredMessage,
         packet: &StoredPacket,
+        marks: AuthenticationFlags,
         is_repeat: bool,
     ) -> Result<Message, StepError<'a>> {
         let (route, message) = (self.route, packet.message());
-        let marks = match packet.pulled() {
-            None => AuthenticationFlags::from_bits(stored.marks),
-            // Boxed, so that its size does not add to the future of every other message.
-            Some(pulled) => Box::pin(self.pulled.admit(pulled, route)).await.map_err(|why| self.not_forwarded(why))?,
-        };
         let (contents, conversion) = self.process_body(stored, packet).await?;
         let (body, queued) =
             (ProcessedBody { contents, marks }, queue_time(route, self.clock, self.now, stored, message));
@@ -343,6 +351,7 @@ fn undeliverable(
         class,
         reason,
         is_repeat: false,
+        proof: None,
         refusal: None,
     }
 }

@@ -37,10 +37,11 @@ pub(crate) struct PulledRefusal {
 }
 
 impl PulledAdmission {
-    /// Returns what the bridge has verified about the sender.
+    /// Returns what the bridge has verified about the sender. `marks` has that of an earlier attempt.
     pub(super) async fn admit(
         &self,
         pulled: &PulledMessage,
+        marks: AuthenticationFlags,
         route: &RouteEntry,
     ) -> Result<AuthenticationFlags, NotForwarded> {
         if matches!(route.handling, BodyHandling::Transparent) {
@@ -50,7 +51,7 @@ impl PulledAdmission {
         let rejection = if size as u64 > u64::from(limit) {
             Rejection::TooLarge { size, limit }
         } else {
-            match self.checker.examine_pulled(message, route).await {
+            match self.checker.examine_pulled(message, marks, route).await {
                 Ok(marks) => return Ok(marks),
                 Err(NotAdmitted::Later(reason)) => return Err(NotForwarded::Later(reason)),
                 Err(NotAdmitted::Refused(rejection)) => rejection,

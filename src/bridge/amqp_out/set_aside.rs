@@ -17,7 +17,7 @@ use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::services::stored_packet::{SessionMessage, StoredPacket};
 use crate::config::Acknowledge;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId};
-use crate::store::{NewMessage, Position, QueueId, Reason, SetAside, StoreError, TransferItem};
+use crate::store::{IfFull, NewMessage, Position, QueueId, Reason, SetAside, StoreError, Transfer, TransferItem};
 
 /// Moves a route's undeliverable messages to a sub-queue or the dead-letter queue.
 pub(crate) struct SetAsideHandler {
@@ -40,6 +40,8 @@ pub(crate) struct UndeliverableMessage {
     pub(crate) reason: String,
     /// Whether the broker may have a copy from an earlier attempt.
     pub(crate) is_repeat: bool,
+    /// The marks of a pulled message whose sender has been proven. They are stored, so that a replay can rely on them.
+    pub(crate) proof: Option<u8>,
     /// Present if it was pulled and not admitted.
     pub(crate) refusal: Option<Box<PulledRefusal>>,
 }
@@ -182,7 +184,10 @@ impl SetAsideHandler {
         };
         let item =
             TransferItem { position: undeliverable.position, is_repeat: undeliverable.is_repeat, companions: answers };
-        self.services.store.move_one(self.route.queue, to, item, Reason::Set(why), quota)
+        let from = self.route.queue;
+        let transfer = Transfer { from, to, items: vec![item], reason: Reason::Set(why), quota, if_full: IfFull::Stop };
+        let moved = self.services.store.transfer_with_marks(transfer, undeliverable.proof);
+        async move { moved.await?.stopped.map_or(Ok(()), Err) }
     }
 
     /// Logs a failed move, and returns the fault for the route's state.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::descriptions::{self, line};
 use super::{Example, ExampleOutcome, ExplainError, Explainer, ExplanationRow, NameExplanation, Verdict};
 use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::security_checks::NotAdmitted;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
@@ -64,7 +65,7 @@ impl Explainer {
             Ok(stored) => stored,
             Err(why) => return ExampleOutcome::SetAside { why },
         };
-        match self.checker.examine_pulled(stored.message(), route).await {
+        match self.checker.examine_pulled(stored.message(), AuthenticationFlags::default(), route).await {
             Ok(marks) => self.translated(stored.message().clone(), route, marks, stored.pulled()),
             Err(NotAdmitted::Refused(rejection)) => ExampleOutcome::SetAside { why: rejection.to_string() },
             Err(NotAdmitted::Later(why)) => ExampleOutcome::Held { why },

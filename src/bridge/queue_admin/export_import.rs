@@ -10,6 +10,7 @@ use super::naming::{QueueKind, ResolvedQueue};
 use super::planning::{Admitted, Candidate};
 use super::selection::{Purpose, Selection};
 use super::{QueueAdmin, QueueError, Selector, decode};
+use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::mqqb::wire::{MessageClass, MessageId};
 use crate::store::{Enqueued, NewMessage, Position, RoutedMessage, SetAside, StoredMessage, Stream};
@@ -254,7 +255,8 @@ impl Import {
 
     /// Decodes a record, and gives it the form in which it may be put into the queue that the operator chose.
     async fn fitting(&self, record: &mut Record, route: Option<&str>) -> Result<Option<StoredPacket>, String> {
-        record.marks &= 0xF;
+        // A route would rely on the marks of a pulled message.
+        record.marks = if PulledPacket::is_frame(&record.frame) { 0 } else { record.marks & 0xF };
         let stored = StoredMessage {
             position: Position::of_lowest_priority(0),
             frame: record.frame.clone(),

@@ -153,7 +153,7 @@ impl SecurityChecker {
             SenderId::None => None,
             SenderId::Sid(sid) => {
                 // Such a route publishes a pulled message whether or not its sender is known.
-                let is_optional = matches!(self.occasion, Occasion::Pull)
+                let is_optional = matches!(self.occasion, Occasion::Pull { .. })
                     && route.config.from.authenticate == Authenticate::Optional
                     && route.trust.is_none();
                 let detail = if is_optional { UserDetail::ReachableCertificates } else { UserDetail::Certificates };

@@ -9,8 +9,8 @@ pub(crate) enum Occasion {
     /// Also an import, because a file proves nothing.
     #[default]
     Arrival,
-    /// The message comes from a queue on Windows.
-    Pull,
+    /// The message comes from a queue on Windows. It has marks if it has been verified, and has then failed.
+    Pull { marks: AuthenticationFlags },
     /// An operator returns a stored message to a route.
     Replay {
         /// In Unix seconds.
@@ -24,7 +24,7 @@ pub(crate) enum Occasion {
 impl Occasion {
     /// Returns whether the directory had the message's certificate for its sender.
     pub(super) const fn has_proven_sender(self) -> bool {
-        matches!(self, Self::Replay { marks: AuthenticationFlags { authenticated: true, .. }, .. })
+        matches!(self, Self::Pull { marks } | Self::Replay { marks, .. } if marks.authenticated)
     }
 
     pub(super) const fn has_passed_lists(self) -> bool {
@@ -33,17 +33,16 @@ impl Occasion {
 
     /// Returns whether the sender's account has been accepted. A dead letter on Windows may have been denied access.
     pub(super) fn has_accepted_account(self, message: &UserMessage) -> bool {
-        match self {
-            Self::Pull => message.properties.class != MessageClass::NACK_ACCESS_DENIED,
-            Self::Arrival | Self::Replay { .. } => self.has_proven_sender(),
-        }
+        let is_admitted_by_windows =
+            matches!(self, Self::Pull { .. }) && message.properties.class != MessageClass::NACK_ACCESS_DENIED;
+        is_admitted_by_windows || self.has_proven_sender()
     }
 
     /// Runs a check that depends on the time. A stored message also passes if it would have passed on arrival.
     pub(super) fn in_time<T, E>(self, now: u64, check: impl Fn(u64) -> Result<T, E>) -> Result<T, E> {
         check(now).or_else(|error| match self {
             Self::Replay { received_at, .. } => check(received_at),
-            Self::Arrival | Self::Pull => Err(error),
+            Self::Arrival | Self::Pull { .. } => Err(error),
         })
     }
 }

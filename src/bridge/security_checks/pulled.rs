@@ -14,12 +14,13 @@ impl SecurityChecker {
     pub(crate) async fn examine_pulled(
         &self,
         message: &UserMessage,
+        marks: AuthenticationFlags,
         route: &RouteEntry,
     ) -> Result<AuthenticationFlags, NotAdmitted> {
         if !Self::is_needed(message, route) {
             return Ok(AuthenticationFlags::default());
         }
-        let checker = self.on(Occasion::Pull);
+        let checker = self.on(Occasion::Pull { marks });
         let (_open, mut session) = SessionLiveness::begin();
         let failure = match checker.examine(message, route, DecryptionRequester::Route, &mut session).await {
             Err(NotAdmitted::Refused(

@@ -259,6 +259,7 @@ async fn survey(
                 |error: Unavailable| vec![format!("messages that need a sender's account will wait: {}", error.reason)];
             let mut of_forest = directory.forest_warnings().await.unwrap_or_else(waiting);
             of_forest.extend(missing_rights(config, directory).await.unwrap_or_else(waiting));
+            of_forest.dedup();
             if survey.users == 0 && survey.machines > 0 && config.routes.iter().any(needs_registered_signer) {
                 of_forest.push(NO_SIGNERS.to_owned());
             }

@@ -23,13 +23,19 @@ enum MoveResult {
 
 impl<'r> Batch<'_, 'r> {
     /// Moves messages in order. Stops at the first failure, so that no message overtakes another.
-    pub(super) fn transfer(&mut self, transfer: &'r Transfer) -> Result<Transferred, DatabaseFailure> {
+    pub(super) fn transfer(
+        &mut self,
+        transfer: &'r Transfer,
+        marks: Option<u8>,
+    ) -> Result<Transferred, DatabaseFailure> {
         let Transfer { from, to, items, reason, quota, if_full } = transfer;
         let mut transferred = Transferred::default();
         for TransferItem { position, is_repeat, companions } in items {
-            match self
-                .relocate((*from, *position), *to, reason, None, *quota, |head| head.may_be_repeated |= *is_repeat)?
-            {
+            let change = |head: &mut RowHeader| {
+                head.may_be_repeated |= *is_repeat;
+                head.marks = marks.unwrap_or(head.marks);
+            };
+            match self.relocate((*from, *position), *to, reason, None, *quota, change)? {
                 MoveResult::Moved => transferred.moved.push(*position),
                 MoveResult::Gone => continue,
                 MoveResult::Failed(StoreError::QueueFull { .. }) if *if_full == IfFull::Remove => {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use connector_api::Message;
+use connector_api::memory::PublishResponse;
 use mqbridge::bridge::BridgeParts;
 use mqbridge::mqqb::wire::Sid;
 use mqbridge::security::{Authenticity, ClearBody, SignatureVersion};
@@ -14,7 +15,7 @@ use test_support::{root, thread_log};
 use super::fixture::{PLAIN, PULL, PULL_FAILED, PullSetup, flag, order, put, reasons, refusals};
 use crate::harness::bridge::{self, RunningBridge};
 use crate::harness::flaky_directory::{FlakyDirectory, Outage};
-use crate::harness::orders_route::{arrived, ordinal};
+use crate::harness::orders_route::{arrived, ordinal, treat};
 use crate::harness::pki::{AUTHORITY, Pki};
 use crate::harness::vectors::{self, ANY_HASH, any_cipher, keyring};
 
@@ -151,5 +152,27 @@ async fn messages_wait_in_order_while_the_directory_is_unavailable() {
     directory.set(Outage::None);
     running.wait_for_depth(PLAIN, 0).await;
     assert_eq!(verdicts(&setup), [(1, false), (2, true), (3, false)]);
+    running.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_verified_message_is_replayed_after_its_sender_has_renewed_its_certificate() {
+    let setup = PullSetup::new("authenticate = 'required'", "[on_failure]\nunroutable = ';failed'");
+    let (running, _) = start(&setup, REGISTERED).await;
+    treat(&setup, PublishResponse::Unroutable);
+    put(&running, PULL, [genuine(1)]).await;
+    running.wait_for_depth(PULL_FAILED, 1).await;
+    running.bridge.stop().await.unwrap();
+
+    setup.system.reconnect();
+    treat(&setup, PublishResponse::Accept);
+    let (running, _) = start(&setup, &["user-a-2048-external"]).await;
+    let exported = running.export(PULL_FAILED);
+    assert_eq!(running.replay(PULL_FAILED).await.messages, 1);
+    running.wait_for_depth(PULL, 0).await;
+    assert_eq!(verdicts(&setup), [(1, true)]);
+    // The marks in a file prove nothing.
+    running.import(PULL, &exported).await.unwrap();
+    running.wait_for_depth(PULL_FAILED, 1).await;
     running.bridge.stop().await.unwrap();
 }
