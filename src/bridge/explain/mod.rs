@@ -379,7 +379,7 @@ impl Explainer {
                 routes.foreign().learn_guids(directory.as_ref()).await;
                 for route in routes.entries() {
                     // A failed lookup is reported later, when a message is explained.
-                    let _ = route.ask(directory.as_ref(), false).await;
+                    let _ = route.ask(directory.as_ref(), false, clock).await;
                 }
             }
             Some(directory) => {

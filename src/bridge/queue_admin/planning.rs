@@ -201,7 +201,7 @@ impl QueueAdmin {
     }
 
     /// Returns what has been settled about a message's sender.
-    fn occasion(&self, candidate: &Candidate<'_>, route: &RouteEntry) -> Result<Occasion, MoveRefusal> {
+    async fn occasion(&self, candidate: &Candidate<'_>, route: &RouteEntry) -> Result<Occasion, MoveRefusal> {
         let StoredMessage { received_at, marks, may_be_repeated, ref reason, .. } = *candidate.stored;
         // Anybody can write marks into a file. An import flags each message as a possible repeat.
         let may_be_imported =
@@ -210,6 +210,7 @@ impl QueueAdmin {
         let admitted_by = reason.as_ref().map_or(from.whole(), |why| &why.origin);
         let has_passed_lists = !candidate.may_be_unchecked()
             && admitted_by.to_lowercase() == route.path()
+            && self.checker.refresh_object(route).await.is_ok()
             && route.has_same_lists_as_at(received_at, &self.store);
         Ok(Occasion::Replay { received_at, marks: AuthenticationFlags::from_bits(marks), has_passed_lists })
     }
@@ -225,7 +226,7 @@ impl QueueAdmin {
             return Ok(0);
         }
         let (_running, mut liveness) = SessionLiveness::begin();
-        let checker = self.checker.on(self.occasion(candidate, route)?);
+        let checker = self.checker.on(self.occasion(candidate, route).await?);
         match checker.examine(message, route, DecryptionRequester::Route, &mut liveness).await {
             Ok(verified) => Ok(verified.marks.to_bits()),
             Err(NotAdmitted::Later(reason)) => Err(MoveRefusal::Other(reason)),

@@ -30,6 +30,8 @@ pub struct QueueObject {
 struct LookupState {
     /// The latest lookup result: whether it matches the route, and the queue's GUID.
     last: Option<(RegistrationStatus, Option<Guid>)>,
+    /// The object in that result.
+    queue: Option<Arc<Queue>>,
     /// Whether the directory has ever returned the object.
     was_shown: bool,
     /// Why there is no answer since startup or the last refresh; `None` if the directory has answered.
@@ -40,7 +42,8 @@ const LOOKUP_PENDING: &str = "the lookup is in progress";
 
 impl QueueObject {
     pub(crate) fn new(path: PathName) -> Self {
-        let known = LookupState { last: None, was_shown: false, pending_reason: Some(LOOKUP_PENDING.to_owned()) };
+        let known =
+            LookupState { last: None, queue: None, was_shown: false, pending_reason: Some(LOOKUP_PENDING.to_owned()) };
         Self { path, known: Mutex::new(known) }
     }
 
@@ -49,6 +52,7 @@ impl QueueObject {
         let mut known = self.known();
         let found = answer.inspect_err(|unavailable| known.pending_reason = Some(unavailable.to_string()))?;
         known.pending_reason = None;
+        known.queue.clone_from(&found);
         let guid = found.as_ref().and_then(|queue| queue.guid);
         let fixed = route.config.from.guid;
         // Without a configured GUID, the queue uses the directory's.
@@ -73,6 +77,22 @@ impl QueueObject {
             None if known.was_shown => Err(self.hidden()),
             found => Ok(found),
         }
+    }
+
+    /// Returns whether this is the first answer, or differs from the last.
+    fn is_news(&self, answer: &Answer<Queue>) -> bool {
+        let known = self.known();
+        answer.as_ref().is_ok_and(|found| known.last.is_none() || known.queue != *found)
+    }
+
+    /// Describes what the object demands of a message, according to the last answer.
+    pub(super) fn demands(&self) -> Option<String> {
+        let known = self.known();
+        let describe = |queue: &Arc<Queue>| {
+            let access = queue.access.as_ref().map(ToString::to_string).unwrap_or_default();
+            format!("{access}; {:?}; {:?}", queue.authenticate, queue.privacy)
+        };
+        known.last.map(|_| known.queue.as_ref().map(describe).unwrap_or_default())
     }
 
     fn shown_as(&self, directory: &dyn Directory) -> String {
@@ -137,7 +157,7 @@ impl QueueObject {
 impl RouteEntry {
     /// Looks up the route's queue in an external directory; `None` if it was never listed. Set `is_anew` to bypass the
     /// cache before refusing a message.
-    pub(crate) async fn ask(&self, directory: &dyn Directory, is_anew: bool) -> Answer<Queue> {
+    pub(crate) async fn ask(&self, directory: &dyn Directory, is_anew: bool, clock: Clock) -> Answer<Queue> {
         let Some(object) = &self.object else { return Ok(None) };
         let answer = if is_anew {
             directory.queue_by_path_anew(&object.path).await
@@ -150,7 +170,11 @@ impl RouteEntry {
             Err(_) if !was_shown() && directory.lacks_machine(&object.path.machine).await => Ok(None),
             answer => answer,
         };
+        let is_news = object.is_news(&answer);
         let found = object.note(self, answer, directory);
+        if let Some(store) = self.records.store().filter(|_| is_news) {
+            self.record_access_lists(store, clock.unix_now());
+        }
         self.records.save().await;
         found
     }
@@ -300,7 +324,7 @@ impl DirectoryPoller {
         let routes = self.source.routes();
         for route in &routes {
             // Problems are logged when the answer is recorded.
-            let _ = route.ask(self.directory.as_ref(), false).await;
+            let _ = route.ask(self.directory.as_ref(), false, self.clock).await;
         }
         knows_computers
             && !routes.iter().filter_map(|route| route.object.as_ref()).any(|object| object.pending_reason().is_some())

@@ -136,7 +136,9 @@ impl RouteSupervisor {
         let State { running, ending, tasks, .. } = &mut *state;
         let RouteDependencies { services, reconnects, queue_opener, drain, .. } = &self.0.dependencies;
         queue_opener.accounts.forget_refusals();
-        next.routes.record_access_lists(&before.routes, &services.store, services.clock.unix_now());
+        for route in next.routes.entries() {
+            route.record_access_lists(&services.store, services.clock.unix_now());
+        }
         let confirmed =
             next.routes.entries().iter().filter(|route| route.config.from.acknowledge == Acknowledge::Confirmed);
         services.store.reserve_memory(confirmed.count());

@@ -133,12 +133,17 @@ impl SecurityChecker {
         directory.account_state(sender, cache_mode == CacheMode::Fresh).await
     }
 
+    /// Makes the route learn what its queue object demands now.
+    pub(crate) async fn refresh_object(&self, route: &RouteEntry) -> Result<(), Unavailable> {
+        self.object(route, CacheMode::Cached).await.map(drop)
+    }
+
     /// Looks up the route's queue object in an external directory.
     async fn object(&self, route: &RouteEntry, cache_mode: CacheMode) -> Answer<Queue> {
         let Some(directory) = self.directory.as_ref().filter(|_| !self.occasion.has_passed_lists()) else {
             return Ok(None);
         };
-        route.ask(directory.as_ref(), cache_mode == CacheMode::Fresh).await
+        route.ask(directory.as_ref(), cache_mode == CacheMode::Fresh, self.clock).await
     }
 
     async fn signer(

@@ -19,10 +19,10 @@ use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, 
 use test_support::wait::until;
 
 use super::ber::entry;
-use super::fake_domain::{alice, but, domain, senders};
+use super::fake_domain::{administrators, alice, but, domain, senders};
 use super::server::{FakeServer, ScriptedResponse};
 use crate::harness::bridge::{self, RunningBridge};
-use crate::harness::orders_route::replay;
+use crate::harness::orders_route::{between, replay};
 use crate::harness::setup::{Builder, Setup};
 
 pub(crate) struct LdapBridge {
@@ -246,4 +246,27 @@ async fn a_message_that_failed_within_its_senders_logon_hours_can_be_replayed_ou
     assert_eq!((replayed.messages, at_night.taken().await), (1, 1), "{replayed:?}");
     assert!(replayed.skipped.keys().any(|why| why.contains("may not log on at this hour")), "{replayed:?}");
     at_night.bridge.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_applies_the_list_of_the_queues_object_only_if_that_has_changed() {
+    let stranger: Sid = "S-1-5-21-1-2-3-9999".parse().unwrap();
+    for (allowed, replayed) in [(senders(), 1), (stranger, 0)] {
+        let server = FakeServer::new(domain);
+        let setup = LdapBridge::start(&server).await;
+        setup.system.disconnect("the broker is down");
+        setup.send(1, &alice()).await.unwrap();
+        let mut moving = setup.bridge.view().internal().begin_move(between("orders", "orders;failed")).unwrap();
+        while moving.step().await.unwrap() {}
+        let list = crate::harness::domain_objects::descriptor(&allowed);
+        // Alice has left her group.
+        server.say(but(move |search| {
+            let groups = || entry(&search.base, &[("tokenGroups", &[administrators().as_wire()])]);
+            let queue = search.is_about("mSMQQueue").then(|| super::fake_domain::queue(&list));
+            queue.or_else(|| search.wants("tokenGroups").then(groups)).map(|it| ScriptedResponse::Entries(vec![it]))
+        }));
+        setup.forget().await;
+        assert_eq!(replay(&setup.bridge, ReplayRequest::new("failed")).await.unwrap().messages, replayed, "{allowed}");
+        setup.bridge.stop().await.unwrap();
+    }
 }

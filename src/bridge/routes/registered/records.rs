@@ -82,6 +82,10 @@ impl QueueIdRecords {
         Ok(Self(Arc::new(Inner { store: Some(store.clone()), known, is_news })))
     }
 
+    pub(super) fn store(&self) -> Option<&Store> {
+        self.0.store.as_ref()
+    }
+
     /// Returns whether the records were loaded from a store.
     pub(in crate::bridge) fn are_loaded(&self) -> bool {
         self.0.store.is_some()
