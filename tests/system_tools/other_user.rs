@@ -24,7 +24,9 @@ fn another_user_can_load_what_root_has_added_from_its_own_folder() {
         openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=alice -keyout home/key.pem -out home/certificate.pem
         cat home/key.pem home/certificate.pem > home/alice.pem
         ./mqbridge key new home/win01.key --public home/win01.pem
-        ln -s home/win01.pem link.pem
+        install -m 644 home/win01.pem public.pem
+        ln -s ../public.pem home/link.pem
+        ln -s home/link.pem link.pem
         ./mqbridge directory add-cert -c mqbridge.toml S-1-5-21-1-2-3-1104 home/alice.pem --name alice
         ./mqbridge directory add-machine -c mqbridge.toml c778ca24-7c5a-4060-80c0-aeee428d53ae --name win01 --key-file link.pem
         openssl x509 -in home/certificate.pem -outform der | cmp - alice-*.der

@@ -2,6 +2,7 @@
 
 use std::fs::{self, Metadata};
 use std::io;
+use std::iter::successors;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
@@ -36,8 +37,11 @@ impl BridgeUser {
     /// Returns whether the bridge can read `file`, given that it can open the configuration's `folder`.
     pub(super) fn can_read(&self, file: &Path, folder: &Path) -> io::Result<bool> {
         let is_hidden = |path: &Path| HIDDEN.iter().any(|hidden| path.starts_with(hidden));
-        for (file, folder) in [(file, folder), (&fs::canonicalize(file)?, &fs::canonicalize(folder)?)] {
-            if is_hidden(file) && !is_hidden(folder) {
+        // This fails for a loop of links.
+        let resolved = (fs::canonicalize(file)?, fs::canonicalize(folder)?);
+        let links = successors(Some(file.to_owned()), |link| Some(link.parent()?.join(fs::read_link(link).ok()?)));
+        for (file, folder) in links.map(|link| (link, folder.to_owned())).chain([resolved]) {
+            if is_hidden(&file) && !is_hidden(&folder) {
                 return Ok(false);
             }
             for path in file.ancestors().take_while(|path| !folder.starts_with(path)) {
