@@ -160,11 +160,20 @@ async fn in_a_domain_that_restricts_reading_the_rights_that_check_names_are_enou
         assert!(RIGHTS.iter().all(|(right, _)| checked.contains(right)), "{checked}");
     }
 
+    grant(&[]);
+    let checked = machine.run(&["directory", "check"]).err;
+    assert!(checked.contains(r#""Read all properties" on members of hiders"#), "{checked}");
+
     grant(&[readable, RIGHTS.map(|(_, set)| set)].concat());
     let checked = machine.run(&["directory", "check"]).err;
     assert!(!checked.contains("needs the right"), "{checked}");
     assert_eq!(machine.run(&["reload"]).code, Some(0));
     assert!(verdict(&process, &unsigned(&sender, QUEUE)).await.contains("may not log on at this hour"));
+
+    // Another user's certificate is readable, but that one may not send.
+    machine.route("members", QUEUE, "senders = ['hiders']\nauthenticate = 'required'");
+    let checked = machine.run(&["directory", "check"]).err;
+    assert!(checked.contains("signatures of hiders") && checked.contains("Read personal information"), "{checked}");
 }
 
 /// Returns a protected descriptor (MS-DTYP 2.4.6) with which users may read only these property sets.

@@ -285,14 +285,15 @@ async fn missing_rights(config: &Settings, directory: &LdapDirectory) -> Result<
     let mut warnings = Vec::new();
     let mut lists = Vec::new();
     for route in &config.routes {
-        lists.extend(route.from.senders.access_list());
+        let must_sign = needs_registered_signer(route);
+        lists.extend(route.from.senders.access_list().map(|list| (list, must_sign)));
         let Some(path) = directory_path(config, route) else { continue };
         match optional_queue(directory, &path).await {
-            Ok(queue) => lists.extend(queue.and_then(|queue| queue.access.clone())),
+            Ok(queue) => lists.extend(queue.and_then(|queue| Some((queue.access.clone()?, must_sign)))),
             Err(error) => warnings.push(format!("messages for route {} will wait: {}", route.name, error.reason)),
         }
     }
-    lists.retain(|list| !list.is_open());
+    lists.retain(|(list, _)| !list.is_open());
     if !config.routes.is_empty() {
         warnings.extend(directory.missing_rights(&lists).await?);
     }

@@ -1,7 +1,7 @@
 //! Finds the rights that the bridge's account lacks. A server silently omits what an account may not read, so this
 //! reads some senders, and looks for attributes that every account has.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use super::super::Unavailable;
 use super::connection::{Scope, Search, SearchControl};
@@ -11,7 +11,7 @@ use super::searching::Wanted;
 use super::survey::SIGNERS;
 use super::{Entry, LdapDirectory, dn, filter};
 use crate::config::problem::Escaped;
-use crate::security::{AccessList, Trustee};
+use crate::security::{Access, AccessList, Trustee};
 
 /// The names of the property sets (MS-ADTS 3.1.1.2.3.3) in the administration tools.
 const RESTRICTIONS_RIGHT: &str = "\"Read account restrictions\"";
@@ -23,6 +23,7 @@ const RESTRICTIONS: [&str; 2] = ["userAccountControl", "accountExpires"];
 /// Few accounts have `logonHours`, so the others of its property set show whether the bridge could read it.
 const LOGON_INFORMATION: [&str; 4] = ["logonHours", "logonCount", "badPwdCount", "lastLogonTimestamp"];
 const NAMES: [&str; 3] = ["objectClass", "sAMAccountName", "userPrincipalName"];
+const CERTIFICATES: &str = "mSMQSignCertificates";
 /// How many members are read for each entry of an access list.
 const SAMPLE: usize = 10;
 
@@ -32,33 +33,58 @@ struct Sender {
     do_groups_matter: bool,
 }
 
+/// What has been read of the accounts that an entry of an access list stands for.
+#[derive(Default)]
+struct Sample {
+    accounts: Vec<Entry>,
+    /// The DNs of members that the bridge cannot see.
+    hidden: Vec<String>,
+    /// Whether there are further members.
+    is_partial: bool,
+}
+
 impl LdapDirectory {
-    /// Returns a warning for each right that is missing on senders who sign, or whom these restricted lists name.
-    pub(crate) async fn missing_rights(&self, lists: &[AccessList]) -> Result<Vec<String>, Unavailable> {
+    /// Returns a warning for each right that is missing on senders who sign, or whom these restricted lists name. Each
+    /// list comes with whether its senders must have a registered certificate.
+    pub(crate) async fn missing_rights(&self, lists: &[(AccessList, bool)]) -> Result<Vec<String>, Unavailable> {
         let forest = self.forest().await?;
-        let mut senders = Vec::new();
-        let attributes = &[&NAMES[..], &RESTRICTIONS, &LOGON_INFORMATION].concat();
-        for base in forest.domains.iter().filter_map(|domain| domain.part_below(&self.servers.config().base_dn)) {
-            let search = Search { base, scope: Scope::Subtree, filter: SIGNERS, attributes, control: None };
-            let signers = self.probe_controller(&forest, &search).await;
-            senders.extend(signers.into_iter().map(|account| Sender { account, do_groups_matter: false }));
-        }
-        let trustees: HashSet<_> = lists.iter().flat_map(AccessList::entries).map(|entry| &entry.trustee).collect();
-        for trustee in trustees {
-            let named = self.objects_of(trustee).await?;
-            let mut accounts = self.accounts_among(&forest, named.clone()).await;
-            // A primary group such as Domain Users lists no members, and a well-known one has no object.
-            if accounts.is_empty() && (!named.is_empty() || trustee.is_general()) {
-                accounts = self.accounts_among(&forest, self.some_users().await?).await;
+        let mut senders = self.signers(&forest).await;
+        let mut trustees = HashMap::<&Trustee, bool>::new();
+        for (list, must_sign) in lists {
+            for entry in list.entries() {
+                *trustees.entry(&entry.trustee).or_default() |= *must_sign && entry.access == Access::Allow;
             }
-            senders.extend(accounts.into_iter().map(|account| {
+        }
+        let mut warnings = Vec::new();
+        for (trustee, must_sign) in trustees {
+            let named = self.objects_of(trustee).await?;
+            let mut sample = self.sample(&forest, named.clone()).await;
+            warnings.extend(sample.warning(trustee, must_sign));
+            // A primary group such as Domain Users lists no members, and a well-known one has no object.
+            if sample.accounts.is_empty() && sample.hidden.is_empty() && (!named.is_empty() || trustee.is_general()) {
+                sample = self.sample(&forest, self.some_users().await?).await;
+            }
+            senders.extend(sample.accounts.into_iter().map(|account| {
                 let do_groups_matter = !named.contains(&account.dn) && !trustee.is_general();
                 Sender { account, do_groups_matter }
             }));
         }
         senders.retain(|sender| !self.is_own_account(&sender.account));
         senders.sort_by(|one, other| one.account.dn.cmp(&other.account.dn));
-        Ok(warnings(&senders))
+        warnings.sort();
+        warnings.extend(unreadable_attributes(&senders));
+        Ok(warnings)
+    }
+
+    async fn signers(&self, forest: &Forest) -> Vec<Sender> {
+        let attributes = &[&NAMES[..], &RESTRICTIONS, &LOGON_INFORMATION].concat();
+        let mut signers = Vec::new();
+        for base in forest.domains.iter().filter_map(|domain| domain.part_below(&self.servers.config().base_dn)) {
+            let search = Search { base, scope: Scope::Subtree, filter: SIGNERS, attributes, control: None };
+            signers.extend(self.probe_controller(forest, &search).await.unwrap_or_default());
+        }
+        signers.retain(|signer| is_of_class(signer, "user"));
+        signers.into_iter().map(|account| Sender { account, do_groups_matter: false }).collect()
     }
 
     /// Returns the DNs of the accounts or groups that an entry of an access list can mean.
@@ -90,21 +116,31 @@ impl LdapDirectory {
         Ok(by_domain.into_values().flat_map(|some| some.into_iter().take(SAMPLE)).collect())
     }
 
-    /// Reads these objects, and some members of those that are groups. A hidden member is an unknown sender, and an
-    /// unreachable domain has a warning of its own.
-    async fn accounts_among(&self, forest: &Forest, objects: Vec<String>) -> Vec<Entry> {
-        let attributes = [&NAMES[..], &RESTRICTIONS, &LOGON_INFORMATION, &["member", TOKEN_GROUPS]].concat();
-        let most = objects.len() + SAMPLE;
+    /// Reads these objects, and some members of those that are groups. An unreachable domain has a warning of its own.
+    async fn sample(&self, forest: &Forest, objects: Vec<String>) -> Sample {
+        let attributes =
+            [&NAMES[..], &RESTRICTIONS, &LOGON_INFORMATION, &["member", TOKEN_GROUPS, CERTIFICATES]].concat();
+        let named = objects.len();
         let mut unread = VecDeque::from(objects);
-        let mut accounts = Vec::new();
-        for _ in 0..most {
+        let mut sample = Sample::default();
+        for index in 0..named + SAMPLE {
             let Some(dn) = unread.pop_front() else { break };
-            for entry in self.probe_controller(forest, &Search::object(&dn, &attributes)).await {
-                unread.extend(entry.values("member").iter().map(|dn| String::from_utf8_lossy(dn).into_owned()));
-                accounts.extend(is_of_class(&entry, "user").then_some(entry));
+            let Some(mut found) = self.probe_controller(forest, &Search::object(&dn, &attributes)).await else {
+                sample.is_partial = true;
+                continue;
+            };
+            let entry = found.pop().unwrap_or_default();
+            unread.extend(entry.values("member").iter().map(|dn| String::from_utf8_lossy(dn).into_owned()));
+            let is_user = is_of_class(&entry, "user");
+            let is_hidden = entry.values(if is_user { "sAMAccountName" } else { "objectClass" }).is_empty();
+            if is_hidden && index >= named {
+                sample.hidden.push(dn);
+            } else if is_user {
+                sample.accounts.push(entry);
             }
         }
-        accounts
+        sample.is_partial |= !unread.is_empty();
+        sample
     }
 
     /// An account may read all of its own attributes, which says nothing about those of others.
@@ -120,11 +156,31 @@ impl LdapDirectory {
     }
 }
 
+impl Sample {
+    fn warning(&self, trustee: &Trustee, must_sign: bool) -> Option<String> {
+        let trustee = Escaped(&trustee.to_string()).to_string();
+        if let Some(member) = self.hidden.first() {
+            return Some(format!(
+                "the account in bind_dn needs the right \"Read all properties\" on members of {trustee} such as {}. \
+                 Without it, the bridge does not know them, and their messages fail",
+                Escaped(member)
+            ));
+        }
+        let has_none = self.accounts.iter().all(|account| account.values(CERTIFICATES).is_empty());
+        (must_sign && !self.is_partial && !self.accounts.is_empty() && has_none).then(|| {
+            format!(
+                "a route demands signatures of {trustee}, but the bridge finds no certificate there. If one is \
+                 registered, the account in bind_dn needs the right \"Read personal information\" on its user"
+            )
+        })
+    }
+}
+
 fn is_of_class(entry: &Entry, class: &str) -> bool {
     entry.values("objectClass").iter().any(|it| it.eq_ignore_ascii_case(class.as_bytes()))
 }
 
-fn warnings(senders: &[Sender]) -> Vec<String> {
+fn unreadable_attributes(senders: &[Sender]) -> Vec<String> {
     let lacks = |account: &Entry, name: &str| account.values(name).is_empty();
     let accounts = || senders.iter().map(|sender| &sender.account);
     let without_state = accounts().find(|account| RESTRICTIONS.iter().any(|name| lacks(account, name)));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 
-use super::super::Unavailable;
+use super::super::{Reachability, Unavailable};
 use super::connection::{Scope, Search, SearchResults};
 use super::forest::{Domain, Forest};
 use super::servers::ServerPool;
@@ -160,10 +160,13 @@ impl LdapDirectory {
         single(self.search_controller(&Search::object(dn, attributes)).await?, dn)
     }
 
-    /// Like [`Self::search_controller`], for a report that can do without the answer.
-    pub(super) async fn probe_controller(&self, forest: &Forest, search: &Search<'_>) -> Vec<Entry> {
-        let Some(domain) = forest.domain_of(search.base) else { return Vec::new() };
-        self.search_domain(domain, search, Need::Probe).await.unwrap_or_default()
+    /// Like [`Self::search_controller`], for a report. Returns `None` if the domain is unknown or unreachable, and no
+    /// entry if it refuses the search.
+    pub(super) async fn probe_controller(&self, forest: &Forest, search: &Search<'_>) -> Option<Vec<Entry>> {
+        let domain = forest.domain_of(search.base)?;
+        let servers = self.servers.for_controllers(&domain.name, &domain.controllers);
+        let found = servers.probe(search).await.map(|found| found.entries);
+        matches!(servers.reach(), Reachability::Reachable { .. }).then(|| found.unwrap_or_default())
     }
 }
 
