@@ -155,7 +155,6 @@ fn one_import_registers_a_computer_that_was_created_beforehand() {
             _ => printed.out.clone(),
         };
         domain.ldapmodify(&ldif).unwrap();
-        assert_eq!(printed.err.contains("enable those that the computer lacks"), !is_online, "{}", printed.err);
         edit(&machine, &uri, &domain.uri());
         machine.run(&["init", "--id", &object_guid(&domain, &machine.manager_dn()).to_string()]);
         let verified = machine.verify();

@@ -49,14 +49,9 @@ impl InitialChanges {
         Ok(())
     }
 
-    /// Returns the LDIF, and a warning if it leaves changes to the administrator.
-    pub(super) fn finish(self) -> (String, Option<String>) {
+    pub(super) fn into_ldif(self) -> String {
         const HEAD: &str = "\n# Senders need the following names. For each that the computer lacks, remove the first # of its lines.\n";
-        const WARNING: &str = "the command has not read the computer, so the end of the LDIF has its dNSHostName and \
-                               servicePrincipalName as comments; enable those that the computer lacks";
-        if self.uncertain.is_empty() {
-            return (render(&self.changes), None);
-        }
-        (render(&self.changes) + HEAD + &render_as_comments(&self.uncertain), Some(WARNING.to_owned()))
+        let head = if self.uncertain.is_empty() { "" } else { HEAD };
+        render(&self.changes) + head + &render_as_comments(&self.uncertain)
     }
 }

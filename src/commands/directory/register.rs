@@ -156,9 +156,7 @@ fn ldif(
             "# If the computer already has certificates, the server refuses the change of mSMQSignCertificates. --apply adds to them."
         );
     }
-    let (changes, warning) = changes.finish();
-    notes.extend(warning);
-    Ok((text + &changes, notes))
+    Ok((text + &changes.into_ldif(), notes))
 }
 
 /// Runs `mqbridge directory register`.
