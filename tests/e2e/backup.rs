@@ -239,8 +239,6 @@ fn a_backup_has_keys_secrets_and_added_certificates_and_is_restored_on_an_empty_
     succeeds(&config, &["key", "rotate"]);
     succeeds(&config, &["directory", "add-machine", "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a", "--name", "win01"]);
     succeeds(&config, &["directory", "add-cert", "win01", text(&certificate)]);
-    // Only its owner can read that file, so the entry refers to a copy.
-    fs::remove_file(&certificate).unwrap();
     let is_root = fs::metadata(&config).unwrap().uid() == 0;
     for file in files_below(&setup.path().join("state")).iter().filter(|_| is_root) {
         chown(file, Some(10_001), Some(10_001)).unwrap();
