@@ -27,7 +27,7 @@ use super::guard::{ResponseValidator, check_elements};
 use crate::config::files::read_bytes;
 use crate::config::problem::Escaped;
 use crate::config::{LdapConfig, LdapSecurity, LdapUri, Password};
-use crate::net;
+use crate::net::{self, Clock};
 
 /// An authenticated connection to one LDAP server. Supports concurrent requests.
 pub(super) struct Connection {
@@ -115,25 +115,29 @@ pub(super) struct Transport {
     config: Arc<LdapConfig>,
     guard: ResponseValidator,
     stream: StdStream,
+    /// What is left of the connect timeout.
+    remaining: Duration,
 }
 
 impl Transport {
     /// Connects within the connect timeout, which also covers reading the CA file.
-    pub(super) async fn open(server: &LdapUri, config: &Arc<LdapConfig>) -> Result<Self, LdapFailure> {
+    pub(super) async fn open(server: &LdapUri, config: &Arc<LdapConfig>, clock: Clock) -> Result<Self, LdapFailure> {
         // Outside the timeout, which one silent name server would use up.
         let addresses = net::resolve(&server.host, server.port).await.map_err(|why| broken(why).at(server))?;
+        let started = clock.now();
         let opened = timeout(config.connect_timeout, secure(server, &addresses, config)).await;
         let (guard, stream) =
             opened.unwrap_or_else(|_| Err(timed_out(config))).map_err(|failure| failure.at(server))?;
-        Ok(Self { server: server.clone(), config: Arc::clone(config), guard, stream })
+        let remaining = config.connect_timeout.saturating_sub(clock.now().saturating_since(started));
+        Ok(Self { server: server.clone(), config: Arc::clone(config), guard, stream, remaining })
     }
 
-    /// Binds within the connect timeout.
+    /// Binds within the rest of the connect timeout. Waiting for another login does not count against it.
     pub(super) async fn log_in(self, password: Password) -> Result<Connection, LdapFailure> {
         let server = self.server.clone();
         let config = Arc::clone(&self.config);
         // ldap3 panics on a valid LDAP message that is not a bind response, so isolate it in its own task.
-        let binding = tokio::spawn(timeout(config.connect_timeout, bind(self, password)));
+        let binding = tokio::spawn(timeout(self.remaining, bind(self, password)));
         let bound = match AbortOnDrop(binding).join().await {
             Ok(Ok(bound)) => bound,
             Ok(Err(_)) => Err(timed_out(&config)),
@@ -351,7 +355,7 @@ async fn secure(
 }
 
 async fn bind(transport: Transport, password: Password) -> Result<Connection, LdapFailure> {
-    let Transport { server, config, guard, stream } = transport;
+    let Transport { server, config, guard, stream, .. } = transport;
     // ldap3 requires an `ldapi` URL for a Unix stream; the URL itself is not used.
     let settings = LdapConnSettings::new().set_std_stream(stream);
     let connected = LdapConnAsync::with_settings(settings, "ldapi:///").await;

@@ -394,7 +394,7 @@ impl ServerPool {
         })?;
         self.check_not_resting(self.logins.lock().await.as_ref(), &password)?;
         // Without the lock, so that a domain behind a firewall does not delay the others.
-        let transport = Transport::open(server, &self.config).await;
+        let transport = Transport::open(server, &self.config, self.clock).await;
         let mut refused = self.logins.lock().await;
         self.check_not_resting(refused.as_ref(), &password)?;
         let opened = async { transport?.log_in(password.clone()).await }.await;

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use mqbridge::config::PasswordSource;
+use mqbridge::config::{LdapUri, PasswordSource};
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::{Directory as _, Unavailable};
 use mqbridge::net::Clock;
 use test_support::event_log::EventLog;
 use test_support::wait::{TIMEOUT, pass, until};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::fake_domain::{PASSWORD, alice, but, config, domain, pki, search_of_domain};
 use super::server::{FakeServer, ScriptedResponse, directory};
@@ -124,6 +125,27 @@ async fn a_server_that_is_slow_or_drops_after_the_login_is_skipped() {
         assert!(is_found(&directory).await);
         assert_eq!((first.logins(), second.logins()), (1, 1));
     }
+}
+
+#[tokio::test]
+async fn the_connection_and_the_login_share_one_timeout() {
+    let first = FakeServer::new(|_| ScriptedResponse::Hangs(Vec::new()));
+    let second = FakeServer::new(domain);
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let slow = LdapUri::parse(&format!("ldaps://{}", relay.local_addr().unwrap())).unwrap();
+    let mut config = config(vec![slow, second.uri()], &pki().path("root"));
+    config.connect_timeout = Duration::from_mins(60);
+    let directory = LdapDirectory::new(config, Clock::start());
+    let delay = async {
+        let (mut client, _) = relay.accept().await.unwrap();
+        pass(Duration::from_mins(40)).await;
+        let mut server = TcpStream::connect(("127.0.0.1", first.uri().port)).await.unwrap();
+        tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+        until("the login hangs", || first.logins() == 1).await;
+        pass(Duration::from_mins(21)).await;
+        until("the second server is tried", || second.logins() == 1).await;
+    };
+    assert!(tokio::join!(is_found(&directory), delay).0);
 }
 
 #[tokio::test]
