@@ -49,6 +49,7 @@ enum Risk {
     LedgerLost,
     Resend,
     SourceChanged,
+    DestinationMoved,
     RouteChanged,
     QuotaFull,
     Express,
@@ -96,6 +97,7 @@ impl Risk {
             Self::LedgerLost => "the broker loses the ledger",
             Self::Resend => "you run mqbridge route resend",
             Self::SourceChanged => "the route's section [from] changes while it is in transit",
+            Self::DestinationMoved => "the name in to.queue moves to another machine while it is in transit",
             Self::RouteChanged => "the route changes while it is in transit",
             Self::QuotaFull => "something fails after a quota or the disk was full",
             Self::Express if direction == Direction::FromMsmq => "it is express and the broker restarts",
@@ -204,6 +206,7 @@ impl ReturnRoute {
                 (Risk::LateRedelivery, has_ledger && (broker.has_max_priority || !broker.never_delays_returns)),
                 (Risk::OtherConsumer, has_ledger),
                 (Risk::SourceChanged, true),
+                (Risk::DestinationMoved, true),
             ]),
             reordering: selected(&[
                 (Risk::SecondBridge, uses_disk),

@@ -153,6 +153,21 @@ fn a_standby_follows_a_name_to_another_machine() {
     });
 }
 
+/// The new machine can't know what the former one has received, so the promise has to name this case.
+#[test]
+fn unacknowledged_messages_reach_both_machines_when_their_name_moves() {
+    check(&case(1, Settings::SHARED, (0, 0), 20), |world| {
+        world.recover()?;
+        world.windows.state().order_acks = OrderAckMode::Withheld;
+        world.send_small(10);
+        world.tick_until("they arrive", |world| world.arrived() == 1 + 10);
+        world.routes[0].promise.note("destination-moved", true);
+        world.move_name();
+        world.tick_until("they arrive again", |world| world.arrived() == 1 + 2 * 10);
+        Ok(())
+    });
+}
+
 #[test]
 fn a_restored_bridge_completes_its_ledger_before_another_route_sends_to_the_same_queue() {
     for other in [SAFE, Settings::SHARED] {
