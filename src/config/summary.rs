@@ -358,7 +358,7 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
         "  holds at most {} for a destination; {} deliveries open{}, settled {settled}",
         Size(to.quota),
         from.prefetch,
-        if options.adapts_prefetch { " (more during a backlog)" } else { "" }
+        if options.adapts_prefetch && options.ledger.is_none() { " (more during a backlog)" } else { "" }
     )?;
     if let Some(ledger) = &options.ledger {
         writeln!(f, "  records what it sends in the stream {ledger:?}, so that another bridge can take over")?;

@@ -90,12 +90,9 @@ async fn publish_backlog(publisher: &Publisher, queue: &str) {
 }
 
 fn adaptive_route(uri: &str, queue: &str, receiver: &ReferenceReceiver) -> Setup {
-    route_with(uri, queue, receiver, "settle_after = '20m'")
-}
-
-fn route_with(uri: &str, queue: &str, receiver: &ReferenceReceiver, from: &str) -> Setup {
     // A window may fill a sixteenth of the quota, which is 4,194 messages of the backlog.
-    let route = return_route(queue, DESTINATION, from, "delivery = 'transactional'\nquota = '64 MiB'");
+    let route =
+        return_route(queue, DESTINATION, "settle_after = '20m'", "delivery = 'transactional'\nquota = '64 MiB'");
     let setup = Setup::with_broker(uri, RETURNING, &[("back", &route)]);
     std::fs::write(setup.path().join("directory.toml"), receiver.directory()).unwrap();
     setup
@@ -171,84 +168,4 @@ fn a_transactional_route_raises_its_prefetch_and_keeps_it_through_crashes() {
     receiver.state().order_acks = OrderAckMode::AtOnce;
     until("all have arrived", || receiver.state().highest == COUNT);
     assert_eq!(receiver.state().accepted, (1..=COUNT).collect::<Vec<_>>());
-}
-
-/// A backlog on a shared route, and its destination.
-struct SharedBacklog {
-    uri: String,
-    queue: String,
-    runtime: tokio::runtime::Runtime,
-    publisher: Publisher,
-    receiver: ReferenceReceiver,
-}
-
-impl SharedBacklog {
-    fn new() -> Self {
-        let uri = SharedBroker::uri().unwrap();
-        let queue = unique("shared-window");
-        let runtime = runtime();
-        let publisher = runtime.block_on(Publisher::connect(&uri));
-        runtime.block_on(async {
-            for (name, kind) in [(queue.clone(), "quorum"), (format!("{queue}.ledger"), "stream")] {
-                let arguments = [("x-queue-type", AMQPValue::LongString(kind.into()))];
-                declare_durable(&publisher.channel, &name, &arguments).await;
-            }
-            publish_backlog(&publisher, &queue).await;
-        });
-        let receiver = ReferenceReceiver::start(OrderAckMode::Withheld);
-        let backlog = Self { uri, queue, runtime, publisher, receiver };
-        backlog.wait_for_depth(COUNT);
-        backlog
-    }
-
-    fn bridge(&self, keys: &str) -> Setup {
-        let from = format!("acknowledge = 'confirmed'\nledger = '{}.ledger'\n{keys}", self.queue);
-        route_with(&self.uri, &self.queue, &self.receiver, &from)
-    }
-
-    fn wait_for_depth(&self, depth: u32) {
-        until("RabbitMQ has that many", || self.runtime.block_on(self.publisher.depth(&self.queue)) == depth);
-    }
-
-    fn widen_window(&self) {
-        acknowledge_late(&self.receiver, DEFAULT);
-        until("a larger window has arrived", || self.receiver.state().highest == DEFAULT + 4194);
-    }
-
-    fn assert_all_arrive_once_and_in_order(&self) {
-        self.receiver.state().order_acks = OrderAckMode::AtOnce;
-        until("all have arrived", || self.receiver.state().highest == COUNT);
-        assert_eq!(self.receiver.state().accepted, (1..=COUNT).collect::<Vec<_>>());
-    }
-}
-
-/// Each successor is a new bridge, which knows the prefetch only from the ledger.
-#[test]
-fn a_shared_route_raises_its_prefetch_and_each_takeover_holds_all_messages_in_doubt() {
-    let backlog = SharedBacklog::new();
-    let [first, successors @ ..] = &[(); 3].map(|()| backlog.bridge(""));
-    let mut bridge = first.spawn();
-    backlog.widen_window();
-    for successor in successors {
-        bridge.kill();
-        backlog.wait_for_depth(COUNT - DEFAULT);
-        bridge = successor.spawn();
-        assert_eq!(bridge.wait_for_event("prefetch_changed")["to"], 4194);
-        backlog.wait_for_depth(COUNT - DEFAULT - 4194);
-    }
-    backlog.assert_all_arrive_once_and_in_order();
-}
-
-/// With `from.prefetch`, a bridge writes the same notes as version 0.5.
-#[test]
-fn a_bridge_with_a_fixed_prefetch_that_joins_later_is_reported_and_takes_over_in_parts() {
-    let backlog = SharedBacklog::new();
-    let first = backlog.bridge("");
-    let second = backlog.bridge("prefetch = 2048");
-    let active = first.spawn();
-    backlog.widen_window();
-    let _standby = second.spawn();
-    until("it is a problem", || status(&first)["problems"].to_string().contains("would take over with a smaller"));
-    active.kill();
-    backlog.assert_all_arrive_once_and_in_order();
 }

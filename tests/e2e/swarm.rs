@@ -29,6 +29,7 @@ mod run;
 mod scenario;
 mod scheduler;
 mod sender;
+mod shared_prefetch;
 pub(crate) mod sharing;
 pub(crate) mod stalls;
 mod takeovers;

@@ -19,12 +19,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use connector_api::{Delivery, Fault, FaultKind, IncomingMessage, Receipt};
+use connector_api::{Delivery, Fault, FaultKind, IncomingMessage, QueueCounts, Receipt};
 
 use self::admission::{BacklogWait, Inflow};
-pub(crate) use self::gate::{
-    Changes, Conditions, Gate, GateOptions, Hold, Inspection, Prefetch, QueueState, no_acknowledgment,
-};
+pub(crate) use self::gate::{Changes, Conditions, Gate, GateOptions, Hold, Inspection, Prefetch, no_acknowledgment};
 pub(crate) use self::history::History;
 use self::lookahead::Lookahead;
 use self::progress::Tally;
@@ -231,6 +229,7 @@ pub(crate) struct Consumer<P> {
     sharing: Option<Sharing>,
     is_in_round_trip: bool,
     is_reopening: bool,
+    is_queue_drained: bool,
     overflow: Option<OverflowedDeliveries>,
     prepared: Option<PreparedMessage<P>>,
     storing: usize,
@@ -279,6 +278,7 @@ impl<P> Consumer<P> {
             sharing,
             is_in_round_trip: false,
             is_reopening: false,
+            is_queue_drained: false,
             overflow: None,
             prepared: None,
             storing: 0,
@@ -388,6 +388,7 @@ impl<P> Consumer<P> {
             }
             Event::Stored { count, bytes } => {
                 self.end_storing(count, bytes);
+                self.tally.unstored = None;
                 self.on_progress(now);
             }
             Event::StoreFailed(prepared_message) => {
@@ -432,7 +433,16 @@ impl<P> Consumer<P> {
         self.backlog.inflow = Inflow::Since(now);
         self.tally.on_subscribed(quota);
         if let Some(sharing) = &mut self.sharing {
-            sharing.roster.on_subscribed(prefetch);
+            sharing.roster.on_subscribed();
+        }
+    }
+
+    /// Lets a shared route give up an inherited prefetch as soon as it holds the end of the backlog.
+    pub(crate) fn on_counts(&mut self, counts: QueueCounts, tracker: &DeliveryTracker) {
+        // A quorum queue that is too busy to answer reports no consumers.
+        self.is_queue_drained = self.sharing.is_some() && counts == QueueCounts { ready: 0, consumers: 1 };
+        if let Some(window) = self.window.as_mut().filter(|_| self.is_queue_drained) {
+            window.shrink(self.backlog.deliveries.len() + tracker.open_deliveries(self.channel));
         }
     }
 
@@ -519,9 +529,10 @@ impl<P> Consumer<P> {
             return Some(CloseReason::Reopened);
         }
         if !self.blockage.exists() && self.overflow.is_none() {
-            let is_idle = self.backlog.deliveries.is_empty();
-            let max = self.sharing.as_ref().map_or(Some(u16::MAX), |sharing| sharing.max_prefetch(now));
-            return self.window.as_mut()?.poll(tracker, self.channel, is_idle, max, now).map(CloseReason::Resized);
+            let shrinks = self.window.as_mut()?.wants_to_shrink(now) && self.may_shrink(tracker);
+            let window = self.window.as_ref()?;
+            let widened = tracker.take_stall(self.channel).and_then(|stall| window.widened(stall));
+            return widened.or(shrinks.then_some(window.limits.base)).map(CloseReason::Resized);
         }
         if !self.blockage.exists() {
             // Closing earlier would discard what is stored, and the route would fetch the same messages again and again.
@@ -545,6 +556,16 @@ impl<P> Consumer<P> {
         // Settle the stored messages, which are due by now. Discarding them would only free space to fetch them again.
         tracker.on_tick(now);
         self.blockage.give_up()
+    }
+
+    /// Before a shared route's first delivery, a dead consumer may hold a whole window. A waiting one would take a large one.
+    fn may_shrink(&self, tracker: &mut DeliveryTracker) -> bool {
+        let has_all = !self.may_have_redeliveries(tracker) && self.sharing.as_ref().is_none_or(Sharing::is_active);
+        let is_alone = self.sharing.as_ref().is_none_or(|sharing| !sharing.roster.has_active_peer());
+        self.backlog.deliveries.is_empty()
+            && is_alone
+            && (has_all || self.is_queue_drained)
+            && tracker.is_settled(self.channel)
     }
 
     fn begin_overflow(&mut self, queue: Option<QueueId>) {
@@ -600,9 +621,6 @@ impl<P> Consumer<P> {
         let (end, _) = self.end.take_if(|(_, deadline)| *deadline <= now || tracker.is_drained(self.channel))?;
         tracker.close_channel(self.channel, now);
         self.is_closed = true;
-        if let (CloseReason::Resized(prefetch), Some(sharing)) = (&end, &mut self.sharing) {
-            sharing.roster.next_prefetch = Some(*prefetch);
-        }
         Some(Action::Close(end))
     }
 

@@ -121,7 +121,8 @@ impl ConsumerTask {
                 rivals: Rivals::new(self.services.clock.now() + doubt),
                 takeover: None,
                 connection: self.connector.inlet_status(),
-                reloads: self.services.counters.reloads().0,
+                // A route that begins after the start does so because of a reload, which has to end its pause.
+                reloads: 0,
                 prefetch: gate.full_prefetch(),
                 gate,
             };
@@ -139,7 +140,6 @@ impl ConsumerTask {
     /// Opens a channel once the gate permits it. A route with a ledger opens one to stand by.
     async fn open(&self, run: &mut RouteRun, has_broker_failed: bool) -> OpenChannel {
         let Services { clock, disk, .. } = &*self.services;
-        let config = &self.route.config;
         loop {
             clock.sleep_until(run.gate.deadline().unwrap_or_default()).await;
             if let Some(destination) = self.required_destination() {
@@ -156,14 +156,13 @@ impl ConsumerTask {
             if let Some(hold) = run.gate.hold() {
                 let awaited = if matches!(hold, Hold::OtherRoute) { Awaited::Ledger } else { Awaited::Answer };
                 self.route.counters.wait.note(Some(awaited), self.route.counters.wait.read().progress, clock.now());
-                if !run.connection.borrow().is_connected() {
-                    // A connector connects only for a request.
-                    self.connector.queue_counts(&config.name, &config.from.queue).await;
-                }
+            }
+            // A route that waits asks too, also because a connector connects only for a request.
+            let unconsumed = self.ask_broker(has_broker_failed, self.count(&mut run.gate)).await;
+            if run.gate.hold().is_some() {
                 continue;
             }
-            let queue = self.ask_broker(has_broker_failed, self.queue_state(&run.gate)).await;
-            match self.ask_broker(has_broker_failed, self.subscribe(self.take(run, queue, None))).await {
+            match self.ask_broker(has_broker_failed, self.subscribe(self.take(run, unconsumed, None))).await {
                 Ok(inlet) => return OpenChannel::Alone(inlet),
                 Err(fault) => {
                     self.fail(fault.clone());

@@ -74,7 +74,7 @@ impl ReturnEntry {
         self.config.settle_after(&self.options)
     }
 
-    /// Returns whether the route may raise its prefetch above `from.prefetch`.
+    /// Returns whether the prefetch may exceed `from.prefetch`. A route with a ledger only inherits such a value.
     pub(crate) const fn adapts_prefetch(&self) -> bool {
         self.options.adapts_prefetch
     }

@@ -32,8 +32,6 @@ pub(crate) enum Conflict {
         theirs: String,
         own: String,
     },
-    /// The bridge of this name would take over with a smaller prefetch than the one that the route has raised.
-    FixedPrefetch(String),
     MissingIds,
     NearDeliveryLimit,
     AtDeliveryLimit,

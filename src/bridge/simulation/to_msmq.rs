@@ -18,19 +18,21 @@ use rand::{RngExt, SeedableRng};
 
 use self::bridge::Bridge;
 use self::broker::Broker;
+use self::disk::MESSAGE_BYTES;
 use self::stream::LedgerStream;
 use self::windows::Windows;
-use crate::bridge::amqp_in::consumer::WindowLimits;
 use crate::mqqb::Moment;
 
 const SEEDS: u64 = 24;
+/// Each of these has found a fault, so they always run.
+const REGRESSIONS: [u64; 4] = [18, 42, 54, 55];
 const MESSAGES: u32 = 120;
 /// A fanout exchange feeds both queues. Each has a route to a queue of the same Windows machine.
 const QUEUES: usize = 2;
 const STEP: Duration = Duration::from_millis(50);
 const STEPS_WITH_FAULTS: u32 = 900;
-/// With this quota, a window holds about 24 deliveries.
-const GROWING: WindowLimits = WindowLimits { base: 4, quota: 16 * 24 * 24 };
+/// The prefetch of an idle route that adapts it.
+const BASE_PREFETCH: u16 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -91,11 +93,14 @@ enum Duplicates {
 
 /// Ways to break the gate's rule, which the simulation must notice.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 struct Flaws {
     /// A route takes a full window when it starts, and whenever one message fits.
     overlooks_room: bool,
     forgets_history: bool,
     never_pauses: bool,
+    /// After a lack of space, a route sees no room until its outgoing queue is half empty.
+    wants_half_the_quota: bool,
 }
 
 /// What publishers put into `message-id`.
@@ -129,10 +134,19 @@ struct Scenario {
     unsendable: Unsendable,
     /// Without one, the broker drops what is rejected.
     has_dead_letter_exchange: bool,
-    adapts_prefetch: bool,
+    /// About how far a route without a ledger may raise [`BASE_PREFETCH`]. `None` if the route sets its prefetch.
+    raised_prefetch: Option<u16>,
+    /// Whether the ledger names that value from the start, as after a backlog of version 0.6.
+    inherits_prefetch: bool,
+    /// The prefetch of a route that does not adapt it.
     prefetch: u16,
-    /// The most messages in one outgoing queue.
+    /// The most messages of the first size in one outgoing queue.
     quota: u64,
+    /// How many times as large the later messages are.
+    growth: u64,
+    /// The broker closes a channel that holds a delivery for this long.
+    consumer_timeout: Option<Duration>,
+    order_ack_delay: Duration,
     /// The chance that a further delivery arrives in a step.
     link_speed: f64,
     has_priorities: bool,
@@ -144,6 +158,11 @@ struct Scenario {
 impl Scenario {
     const fn is_urgent(&self, body: u32) -> bool {
         self.has_priorities && body % 5 == 3
+    }
+
+    /// Returns what a message counts for in an outgoing queue.
+    const fn size(&self, body: u32) -> u64 {
+        MESSAGE_BYTES * if body % 60 < 20 { 1 } else { self.growth }
     }
 
     fn is_unsendable(&self, body: u32) -> bool {
@@ -161,6 +180,8 @@ struct World {
     streams: [LedgerStream; QUEUES],
     windows: Windows,
     is_key_missing: bool,
+    /// How often an operator has reloaded the bridges.
+    reloads: u32,
     audit: audit::Audit,
 }
 
@@ -172,8 +193,9 @@ impl World {
             now: Moment::default(),
             broker: Broker::new(scenario),
             streams: Default::default(),
-            windows: Windows::new(scenario.answers_obsolete),
+            windows: Windows::new(scenario.answers_obsolete, scenario.order_ack_delay),
             is_key_missing: false,
+            reloads: 0,
             audit: audit::Audit::default(),
         }
     }
@@ -201,21 +223,21 @@ impl World {
         };
         let address = Address { exchange: "events".to_owned(), routing_key: String::new() };
         let priority = self.scenario.is_urgent(body).then_some(7);
-        let message =
-            IncomingMessage { message_id, priority, ..IncomingMessage::new(address, body.to_string().into()) };
+        let padded = format!("{body:<0$}", (self.scenario.size(body) - MESSAGE_BYTES) as usize);
+        let message = IncomingMessage { message_id, priority, ..IncomingMessage::new(address, padded.into()) };
         self.broker.publish(number, message);
         self.audit.published.push(body);
     }
 }
 
 fn number(body: &[u8]) -> u32 {
-    std::str::from_utf8(body).unwrap().parse().unwrap()
+    std::str::from_utf8(body).unwrap().trim_end().parse().unwrap()
 }
 
 /// Returns the number of messages that were resent for another bridge.
 fn simulate(scenario: Scenario) -> usize {
     let (routes, mut taken_over, mut prefetch_changes) = (bridge::routes(scenario), 0, 0);
-    for seed in test_support::seeds::range(SEEDS) {
+    for seed in test_support::seeds::range(SEEDS).chain(REGRESSIONS) {
         println!("seed {seed}: {scenario:?}");
         let mut world = World::new(scenario, StdRng::seed_from_u64(seed));
         let ids = *scenario.ids.choose(&mut world.rng).unwrap();
@@ -249,23 +271,22 @@ fn simulate(scenario: Scenario) -> usize {
         }
         audit::check_outcome(&world, &bridges, ids);
         world.streams.iter().for_each(LedgerStream::check_sequences);
-        if scenario.adapts_prefetch {
+        if scenario.raised_prefetch.is_some() {
             wait_for_base_prefetch(&mut world, &mut bridges);
         }
         taken_over += world.audit.taken_over;
         prefetch_changes += world.audit.prefetch_changes;
     }
-    assert_eq!(prefetch_changes > 0, scenario.adapts_prefetch);
+    assert_eq!(prefetch_changes > 0, scenario.raised_prefetch.is_some());
     taken_over
 }
 
 /// Routes with little traffic give up a raised prefetch, unless another bridge waits as a consumer.
 fn wait_for_base_prefetch(world: &mut World, bridges: &mut [Bridge]) {
-    const BASE: u16 = GROWING.base;
     for minute in 0..30 {
         world.publish(MESSAGES + minute, Ids::Reused);
         (0..120).for_each(|_| world.step(Duration::from_millis(500), bridges));
-        if (0..QUEUES).all(|queue| matches!(world.broker.prefetches(queue)[..], [BASE] | [_, _, ..])) {
+        if (0..QUEUES).all(|queue| matches!(world.broker.prefetches(queue)[..], [BASE_PREFETCH] | [_, _, ..])) {
             return;
         }
     }
@@ -287,13 +308,17 @@ const ONE_BRIDGE: Scenario = Scenario {
     answers_obsolete: true,
     unsendable: Unsendable::Absent,
     has_dead_letter_exchange: true,
-    adapts_prefetch: false,
+    raised_prefetch: None,
+    inherits_prefetch: false,
     prefetch: 12,
     quota: 30,
+    growth: 1,
+    consumer_timeout: None,
+    order_ack_delay: Duration::from_millis(500),
     link_speed: 0.6,
     has_priorities: false,
     takes_turns: false,
-    flaws: Flaws { overlooks_room: false, forgets_history: false, never_pauses: false },
+    flaws: Flaws { overlooks_room: false, forgets_history: false, never_pauses: false, wants_half_the_quota: false },
 };
 const REJECTING: Scenario = Scenario {
     faults: &[Fault::Crash, Fault::Restart, Fault::Reload, Fault::BrokerCut, Fault::WindowsOff, Fault::StoreFull],
@@ -333,15 +358,15 @@ fn one_bridge_delivers_transactional_messages_once_and_in_order() {
 #[test]
 fn a_prefetch_that_grows_causes_no_further_duplicates() {
     use Fault::{Crash, PowerLoss, Severed, Stall, UnnoticedCut};
-    let growing = Scenario { adapts_prefetch: true, ..ONE_BRIDGE };
+    let growing = Scenario { raised_prefetch: Some(12), ..ONE_BRIDGE };
     simulate(growing);
     let faults = &[PowerLoss, UnnoticedCut, Stall, Severed, Crash];
     simulate(Scenario { faults, duplicates: Duplicates::ReportedWithoutId, ..growing });
 }
 
 #[test]
-fn a_takeover_follows_a_prefetch_that_has_grown() {
-    let growing = Scenario { adapts_prefetch: true, takes_turns: true, ..SHARED_LEDGER };
+fn a_takeover_follows_a_prefetch_that_the_ledger_names() {
+    let growing = Scenario { raised_prefetch: Some(12), inherits_prefetch: true, takes_turns: true, ..SHARED_LEDGER };
     for bridges in [3, 1] {
         simulate(Scenario { bridges, ..growing });
     }

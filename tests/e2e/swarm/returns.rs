@@ -9,6 +9,7 @@ use super::scenario::{SAFE, case, check};
 use super::sharing::ROUTE_FILE;
 use super::world::World;
 
+const DESTINATION: &str = r"DIRECT=OS:win01\private$\out0";
 /// More than the default delivery limit permits.
 const RESTARTS: usize = 23;
 
@@ -45,6 +46,106 @@ fn restarts_with_a_full_quota_cost_one_return() {
         world.end(off);
         Ok(())
     });
+}
+
+/// Lets unread messages fill a quota of 2 MiB, until the route has returned the others. Returns their number.
+fn fill_quota(world: &mut World<'_>, messages: Vec<(usize, Kind)>) -> u32 {
+    world.windows.state().keeps_messages = true;
+    world.send(0, messages);
+    world.tick_until("it returns the rest", |world| !world.problems().is_empty() && world.ready() > 0);
+    world.pass(5);
+    assert_eq!(world.only_problem()["cause"], "the outgoing queue is full");
+    world.ready()
+}
+
+fn assert_resumes(world: &mut World<'_>, arrivals: usize) {
+    let repaired_at = world.skipped;
+    world.tick_until("they arrive", |world| world.arrived() == arrivals);
+    assert!(world.skipped < repaired_at + 30, "it has taken {} s", world.skipped - repaired_at);
+    world.windows.state().keeps_messages = false;
+    world.windows.state().read_kept();
+}
+
+#[test]
+fn each_repair_of_a_full_quota_lets_the_route_resume() {
+    const MESSAGES: usize = 112;
+    for (settings, repair) in
+        [(SAFE, "reload"), (SAFE, "restart"), (SAFE, "purge"), (Settings::SHARED, "reload"), (Settings::SHARED, "read")]
+    {
+        check(&case(1, Settings { quota_mib: Some(2), ..settings }, (0, 0), 1), |world| {
+            assert!(fill_quota(world, vec![(20_000, Kind::Ordinary); MESSAGES]) >= 5);
+            let route = world.hosts[0].read(ROUTE_FILE);
+            world.hosts[0].write(ROUTE_FILE, &route.replace("2 MiB", "3 MiB"));
+            match repair {
+                "reload" => _ = world.command(0, &["reload"]).unwrap(),
+                "restart" => world.restart(0),
+                "purge" => _ = world.command(0, &["queue", "purge", &format!("sent:{DESTINATION}"), "--yes"]).unwrap(),
+                _ => world.windows.state().read_kept(),
+            }
+            assert_resumes(world, MESSAGES);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_lack_of_space_ends_with_the_message_that_has_caused_it() {
+    for (settings, is_running) in [(SAFE, true), (Settings::SHARED, true), (SAFE, false)] {
+        check(&case(1, Settings { quota_mib: Some(2), ..settings }, (0, 0), 1), |world| {
+            assert_eq!(fill_quota(world, vec![(1_100_000, Kind::Ordinary); 2]), 1);
+            if !is_running {
+                world.stop(0);
+            }
+            let other = world.start_other_program();
+            crate::harness::process::until("it is gone", || !world.routes[0].taken.lock().unwrap().is_empty());
+            world.stop_other_program(&other);
+            world.tick_until("the problem ends", |world| world.problems().is_empty());
+            world.send_small(3);
+            if !is_running {
+                world.start();
+            }
+            assert_resumes(world, 1 + 3);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_nearly_full_queue_costs_one_attempt_and_is_not_called_full() {
+    check(&case(1, Settings { quota_mib: Some(2), ..SAFE }, (0, 0), 3), |world| {
+        // The reader has read nothing, and an operator purges some copies at a time.
+        let purge = |world: &mut World<'_>| {
+            world.command(0, &["queue", "purge", &format!("sent:{DESTINATION}"), "--limit", "5", "--yes"]).unwrap();
+        };
+        let waiting = fill_quota(world, vec![(20_000, Kind::Ordinary); 130]);
+        purge(world);
+        world.tick_until("the rest is back", |world| world.ready() == waiting - 5);
+        purge(world);
+        world.pass(100);
+        assert_eq!(world.ready(), waiting - 5);
+        assert_eq!(world.only_problem()["cause"], "the bridge has room for only some of the waiting messages");
+        world.command(0, &["reload"]).unwrap();
+        assert_resumes(world, 130 + 10 - waiting as usize);
+        Ok(())
+    });
+}
+
+#[test]
+fn clean_restarts_that_return_nothing_cause_no_alert() {
+    for settings in [Settings::SHARED, SAFE] {
+        check(&case(1, settings, (0, 0), 1), |world| {
+            for count in 1..=6 {
+                world.stop(0);
+                world.send_small(1);
+                world.start();
+                world.tick_until("it arrives", |world| world.arrived() == count);
+                world.pass(2);
+            }
+            let failures = world.events("route_failing");
+            assert!(failures.is_empty(), "{failures:#?}");
+            Ok(())
+        });
+    }
 }
 
 /// The copies that await their final acknowledgment fill the quota. Most deliveries are still in transit when the route
@@ -97,6 +198,35 @@ fn crashes_while_windows_reads_nothing_cost_no_message() {
 }
 
 #[test]
+fn a_reload_ends_a_pause_also_if_it_restarts_the_route() {
+    check(&case(2, Settings::SHARED, (0, 0), 20), |world| {
+        world.stop(0);
+        world.stop(1);
+        world.send_small(1);
+        return_message(world, 12);
+        world.windows.state().order_acks = OrderAckMode::Withheld;
+        // The second bridge only takes over, so it waits for no stored message. Its second pause is long.
+        for host in [0, 1, 1] {
+            world.hosts[host].start();
+            world.tick_until("it has the message", |world| world.ready() == 0);
+            world.pass(2);
+            world.kill(host);
+            world.tick_until("the message is back", |world| world.ready() == 1);
+        }
+        world.windows.state().order_acks = OrderAckMode::AtOnce;
+        world.hosts[1].start();
+        world.pass(30);
+        assert_eq!(world.only_problem()["cause"], "the same messages keep going back to the broker");
+        let route = world.hosts[1].read(ROUTE_FILE);
+        world.hosts[1].write(ROUTE_FILE, &route.replace("'24h'", "'25h'"));
+        world.command(1, &["reload"]).unwrap();
+        world.recover()?;
+        world.hosts[0].start();
+        Ok(())
+    });
+}
+
+#[test]
 fn crashes_of_an_idle_route_cause_no_pause() {
     for settings in [SAFE, Settings { delivery: "recoverable", ..SAFE }, Settings::SHARED] {
         check(&case(1, settings, (0, 0), 20), |world| {
@@ -137,12 +267,7 @@ fn a_return_at_the_delivery_limit_stays_a_problem_until_a_reload() {
         world.recover()?;
         world.stop(0);
         world.send_small(1);
-        for _ in 0..20 {
-            let other = world.client.consume_without_settling(&world.routes[0].queue());
-            crate::harness::process::until("it has the message", || world.ready() == 0);
-            world.client.disconnect(&other);
-            crate::harness::process::until("the message is back", || world.ready() == 1);
-        }
+        return_message(world, 20);
         world.windows.state().order_acks = OrderAckMode::Withheld;
         world.start();
         world.tick_until("it warns", |world| world.hosts[0].status()["problems"].to_string().contains("many times"));
@@ -164,4 +289,14 @@ fn a_return_at_the_delivery_limit_stays_a_problem_until_a_reload() {
         world.tick_until("the problem ends", |world| !is_reported(world));
         Ok(())
     });
+}
+
+/// Lets another program take the queue's only message and return it.
+fn return_message(world: &mut World<'_>, times: usize) {
+    for _ in 0..times {
+        let other = world.client.consume_without_settling(&world.routes[0].queue());
+        crate::harness::process::until("it has the message", || world.ready() == 0);
+        world.client.disconnect(&other);
+        crate::harness::process::until("the message is back", || world.ready() == 1);
+    }
 }

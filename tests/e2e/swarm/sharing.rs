@@ -21,7 +21,7 @@ pub(super) fn two_bridges() -> Case {
 }
 
 impl World<'_> {
-    fn ledger(&self) -> String {
+    pub(super) fn ledger(&self) -> String {
         self.routes[0].names.ledger(self.routes[0].case.settings).unwrap()
     }
 

@@ -1,10 +1,8 @@
 //! Decides when a route takes messages, and how many. A state machine without I/O, which outlives the route's channels.
 //!
-//! A broker counts each return towards its delivery limit, while waiting costs nothing. So **a route takes only what it can
-//! finish or keep.** Before it consumes, it must see:
-//!
-//! * room in the store, and after a lack of space, room for a whole window or for as much as the queue holds;
-//! * that the message which could not be prepared now can be.
+//! A broker counts each return towards its delivery limit. So **a route takes only what it can finish or keep.** Before it
+//! consumes, it must see room for its next message, and that a message which could not be prepared now can be. If the rest
+//! of its window may not fit, it tries once, and then waits for more room.
 //!
 //! After [many returns](History::has_many_returns) it must also see:
 //!
@@ -22,7 +20,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use connector_api::{Fault, FaultKind};
+use connector_api::{Fault, FaultKind, QueueCounts};
 
 use super::history::{DELIVERY_LIMIT, History, Shortage};
 use super::window::Window;
@@ -36,10 +34,9 @@ use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
 use crate::store::{QueueId, StoreError};
 
-/// The time between inspections while the route waits, and while it stands by or consumes.
-const WAITING_INTERVAL: Duration = Duration::from_millis(250);
+/// The time between inspections.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A route takes what fits if the room has not grown for this long: unread messages may keep a queue half full forever.
+/// A nearly full queue takes what fits if its room has not grown for this long: a reader may leave messages unread forever.
 const MAX_ROOM_WAIT: Duration = Duration::from_mins(30);
 /// A lack of space is over when all messages have fitted for this long.
 const SHORTAGE_MEMORY: Duration = Duration::from_mins(1);
@@ -95,22 +92,13 @@ pub(crate) enum Hold {
     Quiet,
 }
 
-/// What the broker has said about the queue just before a channel opens.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct QueueState {
-    /// Its length, if the prefetch may grow and it has no other consumer, which would take only a part of a larger window.
-    pub(crate) unconsumed: Option<u32>,
-    /// Whether it has neither messages nor a consumer that may hold some.
-    pub(crate) is_empty: bool,
-}
-
 /// The prefetch of one channel.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Prefetch {
     pub(crate) count: u16,
     pub(crate) is_lowered: bool,
-    /// `None` if it is fixed.
-    window: Option<WindowLimits>,
+    /// Whether the route may raise it.
+    may_grow: bool,
 }
 
 #[derive(Debug)]
@@ -136,6 +124,10 @@ pub(crate) struct Gate {
     short_at: Moment,
     /// How many channels in a row have ended for lack of space. A queue may count no returns.
     overflows: u32,
+    /// The broker's last answer since the last channel.
+    counts: Option<QueueCounts>,
+    /// Whether a start, a reload or a shorter queue since the last channel may have removed the message that did not fit.
+    may_be_repaired: bool,
 }
 
 impl Gate {
@@ -159,6 +151,8 @@ impl Gate {
             free: 0,
             short_at: now,
             overflows: 0,
+            counts: None,
+            may_be_repaired: true,
         }
     }
 
@@ -218,6 +212,7 @@ impl Gate {
         if changes.has_reloaded {
             self.history.may_have_lost = false;
             self.stable_since = None;
+            self.may_be_repaired = true;
         } else if changes.has_connection_failed {
             self.stable_since = self.stable_since.map(|_| now);
         }
@@ -233,20 +228,46 @@ impl Gate {
         if conditions.free > std::mem::replace(&mut self.free, conditions.free) {
             self.short_at = now;
         }
-        self.hold = if self.has_room(conditions.used, now) {
-            self.doubt(sharing, tracker, now)
-        } else {
-            Some(Hold::Fault(store_fault(&conditions.limit)))
-        };
-        if self.hold.is_some() {
-            self.inspect_at = Some(now + WAITING_INTERVAL);
+        self.hold = self.lack_of_room(&conditions, now).map(Hold::Fault).or_else(|| self.doubt(sharing, tracker, now));
+    }
+
+    /// Learns from the broker's counts whether the messages that the route remembers are still there.
+    pub(crate) fn on_counts(&mut self, counts: Option<QueueCounts>) {
+        if self.taken.is_some() {
+            return;
+        }
+        self.may_be_repaired |= counts.zip(self.counts).is_some_and(|(now, before)| now.ready < before.ready);
+        // One answer is not enough, because a busy quorum queue also reports no messages and no consumers.
+        let was_empty = self.is_queue_empty();
+        self.counts = counts;
+        if was_empty && self.is_queue_empty() {
+            self.history = History { returns: 0, unverified: 0, shortage: None, ..self.history };
+            self.last_end.take_if(|end| matches!(end, CloseReason::Deferred(_)));
+            self.overflows = 0;
         }
     }
 
-    fn has_room(&self, used: u64, now: Moment) -> bool {
-        let Some(Shortage { largest, .. }) = self.history.shortage else { return self.free > 0 };
-        let window = largest.saturating_mul(self.full_prefetch().into());
-        self.free >= largest && (self.free >= window.min(used) || now >= self.short_at + MAX_ROOM_WAIT)
+    /// Whether the queue has neither messages nor a consumer that may hold some.
+    fn is_queue_empty(&self) -> bool {
+        self.counts.is_some_and(|counts| counts.ready == 0 && counts.consumers == 0)
+    }
+
+    /// Returns why the next message does not fit, or why an attempt would only return most of its window again.
+    fn lack_of_room(&self, Conditions { used, free, limit, .. }: &Conditions, now: Moment) -> Option<Fault> {
+        let Shortage { next, largest, .. } = self.history.shortage.unwrap_or_default();
+        let waiting = self.counts.filter(|counts| counts.consumers == 0).map_or(u32::MAX, |counts| counts.ready);
+        let window = largest.saturating_mul(waiting.min(self.full_prefetch().into()).into());
+        let is_nearly_full = *free < used / 4;
+        let has_tried = self.history.has_returns() || self.overflows > 1;
+        // Where smaller messages fit, only an attempt shows whether the large one is still there.
+        let may_be_gone = self.may_be_repaired && !has_tried && !is_nearly_full;
+        if *free == 0 || *free < next && !may_be_gone {
+            return Some(store_fault(limit));
+        }
+        // Room that keeps growing will soon take the whole window, and an operator's reload ends the wait like a pause.
+        let patience = if is_nearly_full && next > 0 { MAX_ROOM_WAIT } else { MAX_ACK_DELAY };
+        let is_worth_waiting = has_tried && self.stable_since.is_some() && now < self.short_at + patience;
+        (is_worth_waiting && *free < window.min(*used)).then(|| little_room(limit))
     }
 
     /// Returns why the messages may only go back again, although they would fit.
@@ -282,20 +303,22 @@ impl Gate {
         self.inspect_at = Some(now + self.backoff.step(self.options.jitter));
     }
 
-    /// Whether [`Self::take`] should be told if the queue is empty.
+    /// Whether [`Self::take`] needs the broker's counts.
     pub(crate) const fn has_returns(&self) -> bool {
-        self.history.returns > 1
+        self.history.has_returns()
     }
 
     /// Begins to consume. Write the returned history, and only then subscribe.
+    ///
+    /// `unconsumed` is the length of the queue, if the prefetch may grow and there is no other consumer, which would take
+    /// only a part of a larger window.
     pub(crate) fn take(
         &mut self,
-        queue: QueueState,
+        unconsumed: Option<u32>,
         sharing: Option<&Sharing>,
         tracker: &DeliveryTracker,
         now: Moment,
     ) -> (History, Prefetch) {
-        let QueueState { unconsumed, is_empty } = queue;
         let before = self.history;
         // A quorum queue that is too busy to answer reports no messages and no consumers.
         if let Some(CloseReason::Resized(wanted)) = self.last_end.take()
@@ -310,17 +333,10 @@ impl Gate {
         // A takeover sends again as new what is not among its deliveries.
         let may_lower = !sharing.is_some_and(|it| it.has_records_to_resend(tracker));
         let count = self.fitting_prefetch().filter(|_| may_lower).map_or(full, |fitting| fitting.min(full));
-        let is_lowered = count < full;
-        let limits = self.options.limits;
-        // The bridges of a ledger consume in turn.
-        let is_alone = unconsumed.is_some() || sharing.is_some();
-        let window = match is_alone {
-            _ if is_lowered || !self.options.adapts_prefetch => None,
-            true => Some(limits),
-            false => (count > limits.base).then_some(WindowLimits { quota: 0, ..limits }),
-        };
-        let prefetch = Prefetch { count, is_lowered, window };
-        self.history.on_take(is_empty);
+        let prefetch = Prefetch { count, is_lowered: count < full, may_grow: unconsumed.is_some() };
+        self.history.on_take(self.is_queue_empty());
+        self.counts = None;
+        self.may_be_repaired = false;
         self.saved = self.history;
         self.taken = Some((before, prefetch));
         self.hold = None;
@@ -360,9 +376,11 @@ impl Gate {
 
     pub(crate) fn on_subscribed<P>(&self, consumer: &mut Consumer<P>, tracker: &mut DeliveryTracker, now: Moment) {
         if let Some((_, prefetch)) = self.taken {
-            consumer.window = prefetch.window.map(|limits| Window::new(limits, prefetch.count, now));
+            let quota = if prefetch.may_grow { self.options.limits.quota } else { 0 };
             if prefetch.is_lowered {
                 consumer.options.blocked_timeout = Duration::MAX;
+            } else if self.options.adapts_prefetch {
+                consumer.window = Some(Window::new(WindowLimits { quota, ..self.options.limits }, prefetch.count, now));
             }
         }
         consumer.on_subscribed(self.full_prefetch(), self.options.limits.quota, tracker, now);
@@ -379,15 +397,18 @@ impl Gate {
         tracker: &mut DeliveryTracker,
         now: Moment,
     ) -> bool {
-        let Some((_, prefetch)) = self.taken else { return false };
+        // Until the subscription, the history of `take` may not be written yet, and would overwrite a later one.
+        let Some((_, prefetch)) = self.taken.filter(|_| consumer.tally.quota.is_some()) else { return false };
         let has_redeliveries = consumer.is_draining() || consumer.may_have_redeliveries(tracker);
         let tally = &mut consumer.tally;
         if !has_redeliveries {
             tally.highest_returns = 0;
         }
-        // Before the first delivery, the history knows more.
+        // The history knows more while a redelivery with a higher count may still be in transit.
         if tally.deliveries > 0 || !has_redeliveries {
-            self.history.returns = tally.highest_returns.saturating_add(1);
+            let is_partial = has_redeliveries && tally.expects_redelivery && tally.deliveries < prefetch.count.into();
+            let remembered = if is_partial { self.history.returns } else { 0 };
+            self.history.returns = tally.highest_returns.saturating_add(1).max(remembered);
             self.history.unverified = 0;
         }
         // Without a delivery, another consumer may have the messages, and return them again.
@@ -395,12 +416,17 @@ impl Gate {
             self.history.has_paused &= has_redeliveries;
             self.history.may_have_lost &= tally.highest_returns <= DELIVERY_LIMIT;
         }
-        if let Some(queue) = tally.full_queue.take() {
-            self.history.shortage.get_or_insert(Shortage { queue: 0, largest: 0 }).queue = queue.number();
+        if let Some((queue, next)) = tally.unstored {
+            // With a lowered prefetch, larger messages can still wait in the broker.
+            let largest = self.history.shortage.filter(|_| prefetch.is_lowered).map_or(0, |it| it.largest);
+            self.history.shortage = Some(Shortage { queue: queue.number(), next, largest });
             self.short_at = now;
         }
         let Some(shortage) = &mut self.history.shortage else { return false };
         shortage.largest = shortage.largest.max(tally.largest);
+        if tally.unstored.is_none() && tally.deliveries > 0 && consumer.storing == 0 {
+            shortage.next = 0;
+        }
         // Silence does not prove that the returned messages are done, and a new channel could change their order.
         let may_reorder = has_redeliveries || prefetch.is_lowered && tally.expects_redelivery;
         if may_reorder || consumer.overflow.is_some() || now < self.short_at + SHORTAGE_MEMORY {
@@ -434,7 +460,10 @@ impl Gate {
         self.overflows = if end.is_lack_of_space() { self.overflows.saturating_add(1) } else { 0 };
         self.takeover =
             consumer.sharing().and_then(|it| it.waiting_takeover()).filter(|_| self.history.has_many_returns());
-        self.stable_since = Some(now);
+        // Neither says anything about the connection, and after a first lack of space a lower prefetch prevents the next.
+        if !is_planned && self.overflows != 1 {
+            self.stable_since = Some(now);
+        }
         self.last_end = Some(end);
     }
 }
@@ -443,6 +472,14 @@ pub(crate) fn no_acknowledgment() -> Fault {
     let cause = "the destination does not acknowledge messages";
     Fault::new(FaultKind::Destination, cause, "check the disk and the MSMQ quotas of that Windows machine")
         .because(cause)
+}
+
+fn little_room(limit: &StoreError) -> Fault {
+    let cause = "the bridge has room for only some of the waiting messages";
+    store_fault(limit).edit(|it| {
+        it.cause = cause.to_owned();
+        it.reason = format!("{cause}, and the others would go back to the broker again; mqbridge reload tries at once");
+    })
 }
 
 fn paused(last_end: Option<&CloseReason>, pause: Duration) -> Fault {

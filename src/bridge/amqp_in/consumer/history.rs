@@ -29,10 +29,13 @@ pub(crate) struct History {
 }
 
 /// Messages have not fitted into an outgoing queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Shortage {
     pub(super) queue: u32,
-    /// The size of the largest message.
+    /// The size of the message that waits for room, or 0 once that is stored.
+    pub(super) next: u64,
+    /// The size of the largest message around it.
     pub(super) largest: u64,
 }
 
@@ -56,7 +59,12 @@ impl History {
 
     /// Whether the route has nothing to look after.
     pub(super) const fn is_clear(&self) -> bool {
-        self.returns <= 1 && self.shortage.is_none() && !self.may_have_lost
+        !self.has_returns() && self.shortage.is_none() && !self.may_have_lost
+    }
+
+    /// Whether messages have gone back more than once.
+    pub(super) const fn has_returns(&self) -> bool {
+        self.returns > 1
     }
 
     pub(super) const fn has_many_returns(&self) -> bool {

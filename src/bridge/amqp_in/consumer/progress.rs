@@ -22,9 +22,10 @@ pub(super) struct Tally {
     pub(super) highest_returns: u32,
     /// The size of the largest message since the consumer was idle, unless that exceeds `quota` and so is refused.
     pub(super) largest: u64,
-    quota: u64,
-    /// The queue that has last had no room for a message.
-    pub(super) full_queue: Option<QueueId>,
+    /// `None` until the channel consumes.
+    pub(super) quota: Option<u64>,
+    /// The queue and size of the first message that has not fitted, until that is stored.
+    pub(super) unstored: Option<(QueueId, u64)>,
 }
 
 impl Tally {
@@ -33,7 +34,7 @@ impl Tally {
     }
 
     pub(super) const fn on_subscribed(&mut self, quota: u64) {
-        self.quota = quota;
+        self.quota = Some(quota);
         self.expects_redelivery = true;
     }
 
@@ -49,12 +50,12 @@ impl Tally {
     }
 
     pub(super) fn on_store_failed(&mut self, queue: QueueId, bytes: usize) {
-        self.full_queue = Some(queue);
         self.measure(bytes as u64);
+        self.unstored.get_or_insert((queue, self.largest.min(bytes as u64)));
     }
 
     fn measure(&mut self, bytes: u64) {
-        if bytes <= self.quota {
+        if Some(bytes) <= self.quota {
             self.largest = self.largest.max(bytes);
         }
     }

@@ -27,10 +27,6 @@ const CLAIM_LIFETIME: Duration = Duration::from_secs(20);
 /// How long the queue's counts must contradict the ledger before they are believed.
 const CONTRADICTION: Duration = Duration::from_secs(5);
 const MAX_PEERS: usize = 64;
-/// The records of this many messages fit into the 10 MB that a stream must keep, even with an entry for each.
-const MAX_PREFETCH: u16 = 30_000;
-/// How long a bridge with a fixed prefetch counts after its last note. It may only be restarting.
-const FIXED_PREFETCH_MEMORY: Duration = Duration::from_mins(10);
 
 #[derive(Debug)]
 struct Peer {
@@ -71,10 +67,6 @@ pub(crate) struct Roster {
     is_contested: bool,
     counts: Option<Consumers>,
     has_changed: bool,
-    /// Until then, a bridge may take over that does not follow the ledger's prefetch.
-    fixed_until: Moment,
-    /// The prefetch that the farewell names for the next consumer.
-    pub(super) next_prefetch: Option<u16>,
 }
 
 impl Roster {
@@ -90,9 +82,6 @@ impl Roster {
     pub(super) fn on_presence(&mut self, presence: Presence, writer: u64, now: Moment) {
         if presence.process == self.own.process {
             return;
-        }
-        if presence.prefetch.is_none() && presence.role != Role::Gone {
-            self.fixed_until = now + FIXED_PREFETCH_MEMORY;
         }
         let before = self.peers.remove(&presence.guid);
         self.has_changed = true;
@@ -156,14 +145,7 @@ impl Roster {
         self.peers.values().any(|peer| peer.presence.role != Role::Standby)
     }
 
-    /// Returns how far the prefetch may grow, which every bridge has to follow. Returns `None` if it must not change at all,
-    /// because another bridge waits as a consumer, with the prefetch that it has.
-    pub(super) fn max_prefetch(&self, now: Moment) -> Option<u16> {
-        (!self.has_active_peer()).then_some(if now < self.fixed_until { 0 } else { MAX_PREFETCH })
-    }
-
-    pub(super) fn on_subscribed(&mut self, prefetch: u16) {
-        self.own.prefetch = self.own.prefetch.and(Some(prefetch));
+    pub(super) fn on_subscribed(&mut self) {
         self.subscribe_by = None;
         self.counts = None;
         self.forget_consumers();
@@ -193,8 +175,8 @@ impl Roster {
     }
 
     /// It names no term, because the channel may have ended with its stream, and a new stream must not look used.
-    pub(super) fn farewell(&self) -> Presence {
-        Presence { role: Role::Gone, prefetch: self.next_prefetch, ..self.own.clone() }
+    pub(super) fn farewell(&self, has_shrunk: bool) -> Presence {
+        Presence { role: Role::Gone, prefetch: self.own.prefetch.filter(|_| has_shrunk), ..self.own.clone() }
     }
 
     /// Returns when the broker's answer is overdue.
@@ -214,10 +196,7 @@ impl Roster {
         let peers = self.peers.values().map(|peer| &peer.presence);
         let has_stranger = self.counts.is_some_and(|it| it.in_queue > it.in_ledger && it.have_lasted(CONTRADICTION));
         let mut conflicts = Vec::from_iter(has_stranger.then_some(Conflict::Stranger));
-        let is_raised = self.own.role == Role::Consuming && self.own.prefetch > self.own.configured_prefetch();
-        for peer @ Presence { guid, name, settings, .. } in peers.clone() {
-            let cannot_follow = is_raised && peer.prefetch.is_none() && peer.configured_prefetch() < self.own.prefetch;
-            conflicts.extend(cannot_follow.then(|| Conflict::FixedPrefetch(name.clone())));
+        for Presence { guid, name, settings, .. } in peers.clone() {
             conflicts.extend((*guid == self.own.guid).then(|| Conflict::SameIdentity(name.clone())));
             for (key, own) in &self.own.settings {
                 if let Some(theirs) = settings.get(key).filter(|theirs| !theirs.eq_ignore_ascii_case(own)) {
@@ -271,43 +250,12 @@ mod tests {
         assert_eq!(claims_at(Role::Consuming, 1), None);
     }
 
-    fn consuming_with(prefetch: u16) -> Roster {
-        let settings = [("from.prefetch".to_owned(), "2048".to_owned())].into();
-        let mut roster = Roster::new(Presence { prefetch: Some(2048), settings, ..Presence::default() });
-        roster.on_subscribed(prefetch);
-        roster
-    }
-
-    #[test]
-    fn the_prefetch_grows_only_if_every_bridge_follows() {
-        let beside = |own, role, prefetch| {
-            let mut roster = consuming_with(own);
-            let settings = [("from.prefetch".to_owned(), "2048".to_owned())].into();
-            let peer =
-                Presence { guid: "peer".to_owned(), process: 1, role, prefetch, settings, ..Presence::default() };
-            roster.on_presence(peer, 1, Moment::ZERO);
-            (roster.max_prefetch(Moment::ZERO), roster.take_changes().unwrap().1)
-        };
-        assert_eq!(beside(9000, Role::Standby, Some(2048)), (Some(MAX_PREFETCH), Vec::new()));
-        assert_eq!(beside(2048, Role::Standby, None), (Some(0), Vec::new()));
-        assert_eq!(beside(9000, Role::Standby, None), (Some(0), vec![Conflict::FixedPrefetch(String::new())]));
-        assert_eq!(beside(2048, Role::Consuming, Some(2048)), (None, Vec::new()));
-    }
-
-    #[test]
-    fn a_bridge_with_a_fixed_prefetch_still_counts_while_it_restarts() {
-        let mut roster = consuming_with(2048);
-        for role in [Role::Standby, Role::Gone] {
-            roster.on_presence(Presence { process: 1, role, ..Presence::default() }, 1, Moment::ZERO);
-        }
-        let after = |minutes| roster.max_prefetch(Moment::from_start(Duration::from_mins(minutes)));
-        assert_eq!([after(9), after(10)], [Some(0), Some(MAX_PREFETCH)]);
-    }
-
     #[test]
     fn each_tail_has_a_note_with_the_prefetch() {
-        let mut roster = consuming_with(9000);
+        let mut roster = Roster::new(Presence { prefetch: Some(2048), ..Presence::default() });
+        roster.on_subscribed();
         let mut ledger = Ledger::default();
+        ledger.apply_note(&Note::Presence(Presence { prefetch: Some(9000), ..Presence::default() }), 2);
         let mut notes = 0;
         for number in 0..2 * MIN_SETTLED as u32 {
             if let Some(presence) = roster.poll(&ledger, Moment::ZERO) {
@@ -355,7 +303,7 @@ mod tests {
                     }
                     (4, _) if roster.take_turn() => {
                         assert_eq!(consumer.replace(index), None, "seed {seed}");
-                        roster.on_subscribed(1);
+                        roster.on_subscribed();
                         turns += 1;
                     }
                     (5, _) if consumer == Some(index) && random.random_ratio(1, 8) => {

@@ -159,9 +159,9 @@ impl Sharing {
         Ok(entry == self.hello)
     }
 
-    /// Returns the note that ends this channel's part.
-    pub(crate) fn farewell(&self) -> Bytes {
-        self.encode(&Note::Presence(self.roster.farewell()))
+    /// Returns the note that ends this channel's part. After a channel that has shrunk, it names the own prefetch again.
+    pub(crate) fn farewell(&self, has_shrunk: bool) -> Bytes {
+        self.encode(&Note::Presence(self.roster.farewell(has_shrunk)))
     }
 
     /// Returns the first message that waits for a takeover, and why if that is more than a missing acknowledgment.
@@ -226,11 +226,6 @@ impl Sharing {
 
     pub(super) fn is_active(&self) -> bool {
         self.phase == Phase::Active
-    }
-
-    /// See [`Roster::max_prefetch`]. Before the first delivery, a former consumer may still hold a whole window.
-    pub(super) fn max_prefetch(&self, now: Moment) -> Option<u16> {
-        self.roster.max_prefetch(now).filter(|_| self.is_active())
     }
 
     pub(super) const fn is_first(&self) -> bool {

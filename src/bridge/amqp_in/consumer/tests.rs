@@ -240,15 +240,6 @@ fn an_unused_prefetch_is_given_up_once_nothing_is_open() {
     assert_eq!(rig.acknowledge(&[position], Duration::ZERO), Some(4));
 }
 
-/// A dead consumer can still hold deliveries whose acknowledgments were lost. A smaller window would not recognise them all.
-#[test]
-fn a_shared_route_keeps_its_prefetch_before_its_first_delivery() {
-    let (mut sharing, _) = Sharing::new(0, Guid::NULL, 1, 1, Presence::default());
-    sharing.roster.on_subscribed(64);
-    assert!(sharing.roster.max_prefetch(Moment::ZERO).is_some());
-    assert_eq!(sharing.max_prefetch(Moment::ZERO), None);
-}
-
 #[test]
 fn one_of_two_bridges_leaves_a_time_stamp_that_each_has_taken_in_another_ledger() {
     let open =

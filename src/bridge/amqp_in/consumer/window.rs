@@ -2,12 +2,12 @@
 //!
 //! A broker fixes the prefetch when a consumer starts, so a change needs a new channel. A quorum queue keeps the order of
 //! returned messages only if the next consumer takes them all. The prefetch therefore falls only while nothing is open,
-//! and the route stores it for its next start, or names it in its shared ledger for the next bridge.
+//! and the route stores it for its next start. A shared route never raises it, but can inherit one from version 0.6.
 
 use std::time::Duration;
 
 use super::MAX_BACKLOG_BYTES;
-use crate::bridge::deliveries::tracker::{ChannelId, DeliveryTracker, Stall};
+use crate::bridge::deliveries::tracker::Stall;
 use crate::mqqb::Moment;
 
 /// The window is sized to take this many times as long to send as its acknowledgment takes.
@@ -33,7 +33,7 @@ pub(crate) struct WindowLimits {
 
 #[derive(Debug)]
 pub(super) struct Window {
-    limits: WindowLimits,
+    pub(super) limits: WindowLimits,
     prefetch: u16,
     /// The number and total size of about the last window of deliveries.
     deliveries: u64,
@@ -60,23 +60,14 @@ impl Window {
         }
     }
 
-    /// Returns the prefetch to change to, if any. `is_idle` means that no delivery waits to be admitted. It grows to `max`
-    /// at most, and stays as it is without one.
-    pub(super) fn poll(
-        &mut self,
-        tracker: &mut DeliveryTracker,
-        channel: ChannelId,
-        is_idle: bool,
-        max: Option<u16>,
-        now: Moment,
-    ) -> Option<u16> {
+    /// Gives up the window once nothing is open, unless the `held` deliveries or later ones need it.
+    pub(super) fn shrink(&mut self, held: usize) {
+        self.is_shrinking |= self.prefetch > self.limits.base && held < self.limits.base.into();
+    }
+
+    pub(super) fn wants_to_shrink(&mut self, now: Moment) -> bool {
         self.is_shrinking |= self.deadline().is_some_and(|at| at <= now);
-        let stall = tracker.take_stall(channel);
-        let max = max?;
-        if let Some(stall) = stall {
-            return self.widened(stall, max);
-        }
-        (self.is_shrinking && is_idle && tracker.is_settled(channel)).then_some(self.limits.base)
+        self.is_shrinking
     }
 
     pub(super) fn deadline(&self) -> Option<Moment> {
@@ -88,7 +79,7 @@ impl Window {
     }
 
     /// A new channel costs a pause and a redelivery of each prefetched message, so the window at least doubles.
-    fn widened(&self, Stall { sending, waiting }: Stall, max: u16) -> Option<u16> {
+    pub(super) fn widened(&self, Stall { sending, waiting }: Stall) -> Option<u16> {
         if !ORDER_ACK_DELAY.contains(&waiting) {
             return None;
         }
@@ -96,7 +87,7 @@ impl Window {
         let by_delay = prefetch * (waiting * SENDING_PER_WAITING).as_micros() / sending.as_micros().max(1);
         let max_bytes = MAX_BYTES.min(self.limits.quota / QUOTA_DIVISOR);
         let by_size = max_bytes * self.deliveries / self.bytes.max(1);
-        let wanted = by_delay.min(by_size.into()).min(max.into());
+        let wanted = by_delay.min(by_size.into()).min(u16::MAX.into());
         (wanted >= 2 * prefetch).then_some(wanted as u16)
     }
 }
@@ -111,7 +102,7 @@ mod tests {
         (0..2048).for_each(|open| window.on_delivery(0, open, Moment::ZERO));
         (0..100_000).for_each(|open| window.on_delivery(size, open, Moment::ZERO));
         let stall = Stall { sending: Duration::from_millis(sending_ms), waiting: Duration::from_millis(waiting_ms) };
-        window.widened(stall, u16::MAX)
+        window.widened(stall)
     }
 
     #[test]

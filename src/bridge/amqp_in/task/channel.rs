@@ -17,8 +17,7 @@ use super::shared_ledger::LedgerLink;
 use super::signing::{Batch, SigningQueue};
 use super::{ConsumerTask, OpenChannel, RouteRun, broker_fault};
 use crate::bridge::amqp_in::consumer::{
-    Action, CloseReason, Conditions, Consumer, Event, Hold, PreparedMessage, QueueState, QueueWatch, Rivals,
-    SharingAction,
+    Action, CloseReason, Conditions, Consumer, Event, Hold, PreparedMessage, QueueWatch, Rivals, SharingAction,
 };
 use crate::bridge::deliveries::Attempt;
 use crate::bridge::deliveries::tracker::DeliveryTracker;
@@ -65,8 +64,6 @@ struct Channel<'a> {
     signing: SigningQueue,
     stored: u32,
     watch: QueueWatch,
-    /// Whether the watch's last answer has shown an empty queue.
-    was_empty: bool,
     wakeups: watch::Receiver<()>,
     own_wakeups: Arc<Notify>,
     /// The route's progress before this channel, and the channel's own when it was last noted.
@@ -130,7 +127,6 @@ impl<'a> Channel<'a> {
             signing: SigningQueue::default(),
             stored: 0,
             watch,
-            was_empty: false,
             wakeups: task.deliveries.wakeups(),
             own_wakeups: task.deliveries.wakeups_of(consumer.channel()),
             progress: (wait.read().progress, 0),
@@ -195,8 +191,7 @@ impl<'a> Channel<'a> {
         if let Some(inspection) = gate.poll(now) {
             answers.push(task.inspect(inspection).map(Answer::Inspected).boxed());
         }
-        // A standby that does not ask for the queue's counts never claims the queue.
-        let may_ask = !consumer.is_draining() && gate.hold().is_none();
+        let may_ask = !consumer.is_draining() && !matches!(gate.hold(), Some(Hold::Quiet | Hold::OtherRoute));
         if may_ask && watch.begin_question(now) {
             let config = &task.route.config;
             consumer.sharing().into_iter().for_each(|sharing| sharing.roster.on_query(now));
@@ -371,15 +366,20 @@ impl<'a> Channel<'a> {
     fn on_counts(&mut self, counts: Option<QueueCounts>) -> Option<Event<Packet>> {
         let route = &self.task.route;
         let now = self.task.services.clock.now();
-        if let Some(sharing) = self.consumer.sharing() {
+        self.run.gate.on_counts(counts);
+        // A standby whose roster gets no counts never claims the queue.
+        let may_consume = self.run.gate.hold().is_none();
+        if let Some(sharing) = self.consumer.sharing().filter(|_| may_consume) {
             sharing.roster.on_counts(counts, self.task.dead_consumer_timeout(), now);
         }
         self.watch.end_question();
-        let QueueCounts { ready, consumers } = counts?;
-        self.was_empty = ready == 0 && consumers == 0;
+        let counts @ QueueCounts { ready, consumers } = counts?;
         // The length of the queue says nothing about a consumer that has deliveries.
-        let is_idle = self.task.deliveries.with(|tracker, _| self.consumer.is_idle(tracker));
-        self.watch.on_answer(if is_idle { ready } else { 0 }, &route.counters.wait, now);
+        let is_idle = self.task.deliveries.with(|tracker, _| {
+            self.consumer.on_counts(counts, tracker);
+            self.consumer.is_idle(tracker)
+        });
+        self.watch.on_answer(if is_idle && may_consume { ready } else { 0 }, &route.counters.wait, now);
         if !route.needs_queue_alone() || self.consumer.is_draining() {
             return None;
         }
@@ -397,8 +397,7 @@ impl<'a> Channel<'a> {
         let task = self.task;
         if matches!(action, SharingAction::Subscribe) {
             if !self.consumer.is_draining() {
-                let queue = QueueState { unconsumed: None, is_empty: self.was_empty };
-                let subscribing = task.subscribe(task.take(self.run, queue, self.consumer.sharing().as_deref()));
+                let subscribing = task.subscribe(task.take(self.run, None, self.consumer.sharing().as_deref()));
                 self.answers.push(subscribing.map(Answer::Subscribed).boxed());
             }
             return;
@@ -448,6 +447,7 @@ impl<'a> Channel<'a> {
         self.answers.clear();
         task.route.is_near_delivery_limit.store(false, Ordering::Relaxed);
         let is_lost = matches!(end, CloseReason::Lost(_));
+        let is_resized = matches!(end, CloseReason::Resized(_));
         if is_lost && !self.run.rivals.exist() {
             self.run.rivals = Rivals::new(task.services.clock.now() + task.dead_consumer_timeout());
         }
@@ -458,7 +458,7 @@ impl<'a> Channel<'a> {
         self.run.takeover = session.filter(|_| self.run.gate.takeover().is_some()).inspect(|it| it.set_paused(true));
         let is_closed = self.close().await && !is_lost;
         if let Some((link, sharing)) = self.link.take().zip(self.consumer.sharing()) {
-            link.close(sharing.farewell()).await;
+            link.close(sharing.farewell(is_resized && is_closed)).await;
             let mut view = task.route.sharing.view();
             (view.bridges, view.conflicts, view.takeover) = (Vec::new(), Vec::new(), sharing.waiting_takeover());
         }

@@ -2,13 +2,12 @@
 
 use std::sync::atomic::Ordering;
 
-use connector_api::{Fault, Inlet, InletOptions};
+use connector_api::{Fault, Inlet, InletOptions, QueueCounts};
 
 use super::resending::TakeoverSession;
 use super::{ConsumerTask, RouteRun};
 use crate::bridge::amqp_in::consumer::{
-    Changes, Conditions, Gate, GateOptions, History, Hold, Inspection, Prefetch, QueueState, Sharing, TranslationJob,
-    WindowLimits,
+    Changes, Conditions, Gate, GateOptions, History, Hold, Inspection, Prefetch, Sharing, TranslationJob, WindowLimits,
 };
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::services::backoff::Backoff;
@@ -59,26 +58,34 @@ impl ConsumerTask {
         self.services.store.note_history(&self.history_key(), note, history.prefetch)
     }
 
-    pub(super) async fn queue_state(&self, gate: &Gate) -> QueueState {
+    /// Passes the broker's counts to the gate, and returns the length of the queue for [`Gate::take`].
+    pub(super) async fn count(&self, gate: &mut Gate) -> Option<u32> {
         let config = &self.route.config;
-        if self.route.adapts_prefetch() {
+        if self.route.adapts_prefetch() && gate.hold().is_none() {
             let unconsumed = self.connector.unconsumed(&config.name, &config.from.queue).await;
-            return QueueState { unconsumed, is_empty: unconsumed == Some(0) };
+            gate.on_counts(unconsumed.map(|ready| QueueCounts { ready, consumers: 0 }));
+            return unconsumed;
         }
-        if !gate.has_returns() {
-            return QueueState::default();
+        if gate.hold().is_some() || gate.has_returns() {
+            gate.on_counts(self.connector.queue_counts(&config.name, &config.from.queue).await);
         }
-        let counts = self.connector.queue_counts(&config.name, &config.from.queue).await;
-        QueueState { unconsumed: None, is_empty: counts.is_some_and(|it| it.ready == 0 && it.consumers == 0) }
+        None
     }
 
     /// Calls [`Gate::take`], and logs a change of the prefetch.
-    pub(super) fn take(&self, run: &mut RouteRun, queue: QueueState, sharing: Option<&Sharing>) -> (History, Prefetch) {
-        let (history, prefetch) = self.deliveries.with(|tracker, now| run.gate.take(queue, sharing, tracker, now));
+    pub(super) fn take(
+        &self,
+        run: &mut RouteRun,
+        unconsumed: Option<u32>,
+        sharing: Option<&Sharing>,
+    ) -> (History, Prefetch) {
+        let (history, prefetch) = self.deliveries.with(|tracker, now| run.gate.take(unconsumed, sharing, tracker, now));
         let from = std::mem::replace(&mut run.prefetch, prefetch.count);
         if from != prefetch.count {
             let change = if prefetch.is_lowered {
                 "lowered its prefetch, because its deliveries keep going back for lack of space"
+            } else if sharing.is_some() {
+                "taken the prefetch that its ledger names"
             } else {
                 "adapted its prefetch to its traffic and to the delay of the order acknowledgments"
             };

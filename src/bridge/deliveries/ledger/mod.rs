@@ -14,6 +14,7 @@
 //! 7. A bridge records a message in a new sequence only when its earlier sequences have no open record. The destination
 //!    acknowledges only the latest sequence of a sender, so a takeover of an earlier one would never end.
 //! 8. A bridge consumes with the prefetch that the stream names, so that a takeover gets all returned messages at once.
+//!    Only version 0.6 raises it.
 
 mod entry;
 mod note;

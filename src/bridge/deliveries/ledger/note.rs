@@ -43,12 +43,6 @@ pub(crate) struct Presence {
     pub(crate) prefetch: Option<u16>,
 }
 
-impl Presence {
-    pub(crate) fn configured_prefetch(&self) -> Option<u16> {
-        self.settings.get("from.prefetch")?.parse().ok()
-    }
-}
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Role {

@@ -31,15 +31,20 @@ pub(super) struct Audit {
     pub(super) prefetch_changes: usize,
     /// The events of the promise that have happened while a message was in transit.
     pub(super) exposed: [BTreeSet<(u32, &'static str)>; QUEUES],
+    /// Messages that have gone back behind others which had gone back before.
+    pub(super) displaced: [BTreeSet<u32>; QUEUES],
+    /// How many channels the consumer timeout has closed.
+    pub(super) timeouts: usize,
     pub(super) was_full: bool,
     pub(super) most_returns: u32,
 }
 
 impl Audit {
     /// Whether a message has met an event that this part of its route's promise names.
-    fn excuses(&self, bridge: &Bridge, queue: usize, body: u32, part: &str) -> bool {
+    pub(super) fn excuses(&self, bridge: &Bridge, queue: usize, body: u32, part: &str) -> bool {
         let events = bridge.routes[queue].promise[part].as_array().unwrap();
-        self.exposed[queue].iter().any(|(it, event)| *it == body && events.iter().any(|other| other == event))
+        let mut met = self.exposed[queue].range((body, "")..(body + 1, ""));
+        met.any(|(_, event)| events.iter().any(|other| other == event))
     }
 }
 
@@ -58,7 +63,8 @@ pub(super) fn check_accounts(world: &World, bridges: &[Bridge]) {
             .chain(disks().flat_map(|disk| disk.owned(queue)).map(|body| (body, Place::Waiting)))
             .chain(kept.map(|body| (body, Place::Kept)))
             .chain(discarded.map(|body| (*body, Place::Discarded)));
-        let (mut places, mut copies) = ([None; MESSAGES as usize], [0_u32; MESSAGES as usize]);
+        let mut places = vec![None; audit.published.len()];
+        let mut copies = vec![0_u32; audit.published.len()];
         for (body, place) in found {
             places[body as usize].get_or_insert(place);
             copies[body as usize] += 1;

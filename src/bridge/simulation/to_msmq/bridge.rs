@@ -16,7 +16,7 @@ use self::courier::Courier;
 use self::intake::Intake;
 use self::ledger_link::{LedgerLink, TakeoverSession};
 use self::refusal::Refusal;
-use super::disk::{Disk, body};
+use super::disk::{Disk, MESSAGE_BYTES, body};
 use super::{Fault, QUEUES, Scenario, World};
 use crate::bridge::amqp_in::consumer::History;
 use crate::bridge::deliveries::tracker::{Action, DeliveryTracker, SendOutcome};
@@ -122,8 +122,12 @@ impl Io<'_> {
             Write::Keep(refusal) => refusal.commit(self.disk, self.world),
             Write::Update(update) => self.disk.update(update),
             Write::History(queue, history) => _ = self.disk.histories.insert(*queue, *history),
-            Write::Remove(row, outcome, _) => {
-                let dead_letter = self.disk.rows.remove(row).filter(|_| *outcome == SendOutcome::DeadLetter);
+            Write::Remove(row, outcome, cause) => {
+                let removed = self.disk.rows.remove(row);
+                if removed.is_some() && *cause == courier::Cause::OrderAck && self.world.windows.keeps_messages {
+                    self.disk.keep_copy(*row);
+                }
+                let dead_letter = removed.filter(|_| *outcome == SendOutcome::DeadLetter);
                 self.world.audit.dead_letters[row.0.0 as usize].extend(dead_letter.as_ref().map(body));
             }
         }
@@ -132,7 +136,8 @@ impl Io<'_> {
 
 impl Bridge {
     pub(super) fn new(address: usize, routes: Routes, world: &mut World) -> Self {
-        let (disk, now) = (Disk::new(Guid::from_random(world.rng.random()), world.scenario.quota), world.now);
+        let disk = Disk::new(Guid::from_random(world.rng.random()), world.scenario.quota * MESSAGE_BYTES);
+        let now = world.now;
         let (backup, epoch) = (disk.clone(), 1_800_000_000);
         Self {
             address,
@@ -160,6 +165,15 @@ impl Bridge {
     pub(super) fn holds_deliveries(&self, world: &World) -> bool {
         let mut intakes = self.process.iter().flat_map(|process| &process.consumers);
         intakes.any(|intake| world.broker.unsettled(intake.channel()).next().is_some())
+    }
+
+    /// Whether the gate of a route is shut, with a fault whose cause contains these words.
+    pub(super) fn reports(&self, queue: usize, cause: &str) -> bool {
+        self.process.as_ref().is_some_and(|process| process.consumers[queue].reports(cause))
+    }
+
+    pub(super) fn consumes(&self, queue: usize, world: &World) -> bool {
+        self.process.as_ref().is_some_and(|process| world.broker.is_active(process.consumers[queue].channel()))
     }
 
     pub(super) fn inject(&mut self, fault: Fault, world: &mut World) {

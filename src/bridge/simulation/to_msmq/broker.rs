@@ -29,6 +29,7 @@ pub(super) struct Broker {
     next_channel: u64,
     /// Numbers the deliveries and returns.
     next_turn: u64,
+    now: Moment,
 }
 
 struct Queued {
@@ -37,6 +38,7 @@ struct Queued {
     is_open: bool,
     /// When it was last delivered or returned.
     turn: u64,
+    delivered_at: Moment,
 }
 
 struct Channel {
@@ -73,13 +75,15 @@ impl Broker {
             severed: BTreeMap::new(),
             next_channel: 0,
             next_turn: 0,
+            now: Moment::ZERO,
         }
     }
 
     pub(super) fn publish(&mut self, place: u32, mut message: IncomingMessage) {
         message.headers.set(PLACE, Value::Int(place.into()));
         for queue in &mut self.queues {
-            queue.insert(place, Queued { message: message.clone(), deliveries: 0, is_open: false, turn: 0 });
+            let message = message.clone();
+            queue.insert(place, Queued { message, deliveries: 0, is_open: false, turn: 0, delivered_at: self.now });
         }
     }
 
@@ -89,6 +93,10 @@ impl Broker {
 
     pub(super) fn bodies(&self, queue: usize) -> impl Iterator<Item = u32> {
         self.queues[queue].values().map(|queued| number(&queued.message.body))
+    }
+
+    pub(super) fn has(&self, queue: usize, place: u32) -> bool {
+        self.queues[queue].contains_key(&place)
     }
 
     pub(super) fn counts(&self, queue: usize) -> QueueCounts {
@@ -127,6 +135,17 @@ impl Broker {
         self.channels.get(&id).is_some_and(|channel| channel.closes_at.is_none())
     }
 
+    /// Whether a channel is the one that gets its queue's messages.
+    pub(super) fn is_active(&self, id: u64) -> bool {
+        let Some(Channel { queue, .. }) = self.channels.get(&id) else { return false };
+        self.scenario.has_competing_consumers || self.channels.range(..id).all(|(_, other)| other.queue != *queue)
+    }
+
+    /// Whether deliveries of a queue are on their way to a consumer.
+    pub(super) fn is_sending(&self, queue: usize) -> bool {
+        self.channels.values().any(|channel| channel.queue == queue && !channel.deliveries.is_empty())
+    }
+
     pub(super) fn unsettled(&self, id: u64) -> impl Iterator<Item = u32> {
         self.channels.get(&id).into_iter().flat_map(|channel| channel.open.iter().copied())
     }
@@ -151,8 +170,7 @@ impl Broker {
     /// Lets up to `frames` frames of a channel arrive, and fills its prefetch window.
     pub(super) fn serve(&mut self, id: u64, frames: usize, audit: &mut Audit) {
         let Some(queue) = self.channels.get(&id).map(|channel| channel.queue) else { return };
-        let is_active = self.scenario.has_competing_consumers
-            || self.channels.iter().find(|(_, it)| it.queue == queue).is_some_and(|(first, _)| *first == id);
+        let is_active = self.is_active(id);
         let Some(channel) = self.channels.get_mut(&id) else { return };
         for frame in channel.in_transit.try_iter().take(if channel.closes_at.is_some() { 0 } else { frames }) {
             match frame {
@@ -179,6 +197,7 @@ impl Broker {
         for (&place, queued) in ready.into_iter().take(room) {
             self.next_turn += 1;
             queued.turn = self.next_turn;
+            queued.delivered_at = self.now;
             let settle = channel.settle.clone();
             let receipt = Receipt::new(move |it| settle.send(InTransit::Settlement(place, it)).unwrap_or_default());
             // The count makes deliveries due, so the scenarios in which none may be have a queue without one.
@@ -195,8 +214,14 @@ impl Broker {
     }
 
     pub(super) fn step(&mut self, now: Moment, audit: &mut Audit) {
+        self.now = now;
         self.severed.retain(|_, (_, until)| now < *until);
-        let due = self.channels.iter().filter(|(_, channel)| channel.closes_at.is_some_and(|at| at <= now));
+        let is_overdue = |channel: &Channel| {
+            let mut times = channel.open.iter().map(|place| self.queues[channel.queue][place].delivered_at);
+            self.scenario.consumer_timeout.is_some_and(|timeout| times.any(|at| at + timeout <= now))
+        };
+        audit.timeouts += self.channels.values().filter(|channel| is_overdue(channel)).count();
+        let due = self.channels.iter().filter(|(_, it)| it.closes_at.is_some_and(|at| at <= now) || is_overdue(it));
         for id in due.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.close(id, audit);
         }
@@ -236,6 +261,8 @@ impl Broker {
         let channel = self.channels.remove(&id)?;
         audit.in_doubt[channel.queue].extend(channel.open.intersection(&audit.sent[channel.queue]));
         audit.ended_channels[channel.queue] += 1;
+        let is_partial = self.queues[channel.queue].values().any(|queued| queued.deliveries > 0 && !queued.is_open);
+        audit.displaced[channel.queue].extend(channel.open.iter().filter(|_| is_partial));
         let mut returned: Vec<_> =
             self.queues[channel.queue].iter_mut().filter(|(place, _)| channel.open.contains(place)).collect();
         returned.sort_by_key(|(_, queued)| queued.turn);

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::number;
+use super::{QUEUES, number};
 use crate::bridge::amqp_in::consumer::History;
 use crate::bridge::services::stored::read_packet;
 use crate::mqqb::wire::Guid;
 use crate::store::{DeliveryRecord, DeliveryUpdate, Position, QueueId, RowKey, StoredMessage};
 
-/// What each message counts for. No delivery is larger.
+/// What a message counts for, unless it has grown. Its delivery is not larger.
 pub(super) const MESSAGE_BYTES: u64 = 64;
 
 #[derive(Clone, Default)]
@@ -31,8 +31,10 @@ pub(super) struct Disk {
     pub(super) is_full: bool,
     /// By the route's outgoing queue.
     pub(super) histories: BTreeMap<QueueId, History>,
-    /// The most messages in one outgoing queue.
-    quota: u64,
+    /// The most bytes of one outgoing queue, and how many of them are copies that await their final acknowledgment.
+    pub(super) quota: u64,
+    pub(super) unread: [u64; QUEUES],
+    sizes: BTreeMap<RowKey, u64>,
 }
 
 impl Disk {
@@ -55,7 +57,17 @@ impl Disk {
     }
 
     pub(super) fn used(&self, queue: QueueId) -> u64 {
-        self.read(queue, 0).count() as u64 * MESSAGE_BYTES
+        let rows = self.read(queue, 0).map(|row| self.sizes[&(queue, row.position)]);
+        rows.sum::<u64>() + self.unread[queue.0 as usize]
+    }
+
+    pub(super) fn free(&self, queue: QueueId) -> u64 {
+        if self.is_full { 0 } else { self.quota.saturating_sub(self.used(queue)) }
+    }
+
+    /// Notes that a removed row still counts towards the quota.
+    pub(super) fn keep_copy(&mut self, row: RowKey) {
+        self.unread[row.0.0 as usize] += self.sizes[&row];
     }
 
     pub(super) fn bodies(&self, queue: usize) -> impl Iterator<Item = u32> {
@@ -63,14 +75,21 @@ impl Disk {
     }
 
     /// Returns `None` if the queue or the store is full.
-    pub(super) fn store(&mut self, queue: QueueId, frame: Bytes, marks: u8, record: DeliveryRecord) -> Option<RowKey> {
-        if self.is_full || self.used(queue) >= self.quota * MESSAGE_BYTES {
+    pub(super) fn store(
+        &mut self,
+        queue: QueueId,
+        (frame, size): (Bytes, u64),
+        marks: u8,
+        record: DeliveryRecord,
+    ) -> Option<RowKey> {
+        if size > self.free(queue) {
             return None;
         }
         let position = Position::of_lowest_priority(self.next_arrival);
         self.next_arrival += 1;
         let row = StoredMessage { position, frame, received_at: 0, may_be_repeated: false, marks, reason: None };
         self.rows.insert((queue, position), row);
+        self.sizes.insert((queue, position), size);
         self.records.insert(record.number, (record, (queue, position)));
         Some((queue, position))
     }

@@ -1,5 +1,6 @@
-//! Faults that last, and failures that keep coming. Each seed draws its route and its episodes, and the route's printed
-//! promise judges each message. The broker fails the run as soon as a message reaches the delivery limit.
+//! Faults that last, and failures that keep coming. Each seed draws its route and its episodes, and [`Run`] judges them.
+
+mod run;
 
 use std::time::Duration;
 
@@ -7,14 +8,14 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::bridge::{self, Bridge};
-use super::{Duplicates, Fault, Flaws, Ids, MESSAGES, ONE_BRIDGE, QUEUES, SHARED_LEDGER, Scenario, World, audit};
-use crate::mqqb::Moment;
+use self::run::Run;
+use super::{BASE_PREFETCH, Duplicates, Fault, Flaws, MESSAGES, ONE_BRIDGE, Scenario};
 
 const SEEDS: u64 = 200;
-/// Twice the delivery limit.
-const REPETITIONS: u32 = 40;
-const STEP: Duration = Duration::from_millis(250);
+/// Each of these has found a fault, so they always run. A change of the draws has to find them again.
+const REGRESSIONS: [u64; 0] = [];
+/// The most seconds that Windows takes for a message while it reads.
+const SLOWEST_READ: u64 = 8;
 
 /// A state that keeps messages from being finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +26,11 @@ enum Condition {
     WindowsSilent,
     /// It reads one message in this many seconds.
     SlowReader(u64),
+    /// It becomes that slow in the middle of a backlog.
+    SlowsDown,
+    /// No program reads its queue, so the copies of delivered messages fill the quota. Before one does, an operator raises
+    /// the quota by half, and applies that by a restart or a reload.
+    Unread(Fault),
     KeyMissing,
     ConsumersRefused,
 }
@@ -46,13 +52,8 @@ struct Episode {
     seconds_per_period: u64,
     incident: Option<Incident>,
     messages: u32,
-}
-
-struct Run {
-    world: World,
-    bridges: Vec<Bridge>,
-    ids: Ids,
-    published: u32,
+    /// Whether an operator reloads the bridges after the repair, which ends a pause.
+    ends_with_reload: bool,
 }
 
 fn pick<T: Copy>(rng: &mut StdRng, choices: &[T]) -> T {
@@ -61,191 +62,120 @@ fn pick<T: Copy>(rng: &mut StdRng, choices: &[T]) -> T {
 
 const SAFE: Scenario = Scenario {
     faults: &[],
+    distinct_bodies: u32::MAX,
     duplicates: Duplicates::AsPromised,
     takes_turns: true,
     settle_after: Some(Duration::from_secs(3)),
     ..ONE_BRIDGE
 };
-const SHARED: Scenario =
-    Scenario { faults: &[], duplicates: Duplicates::AsPromised, takes_turns: true, bridges: 2, ..SHARED_LEDGER };
+const SHARED: Scenario = Scenario { bridges: 2, settle_after: None, has_shared_ledger: true, ..SAFE };
 
 fn draw_scenario(rng: &mut StdRng) -> Scenario {
     let route = pick(rng, &[SAFE, SAFE, Scenario { settle_after: None, ..SAFE }, SHARED, SHARED]);
     let transactional = route.has_shared_ledger || rng.random();
     let may_adapt = route.has_shared_ledger || transactional && route.settle_after.is_some();
+    let raised_prefetch = (may_adapt && rng.random_ratio(1, 3)).then(|| pick(rng, &[12, 480]));
+    let prefetch = if raised_prefetch.is_some() { BASE_PREFETCH } else { pick(rng, &[12, 60]) };
+    let inherited = raised_prefetch.filter(|raised| route.has_shared_ledger && *raised == 12);
+    // As the manual demands, the slowest destination takes the route's prefetch within the consumer timeout.
+    let consumer_timeout = Duration::from_secs(u64::from(inherited.unwrap_or(prefetch)) * (SLOWEST_READ + 2));
+    let link_speed = pick(rng, &[0.05, 0.6, 0.6]);
+    // It demands that of the link too, also where a route without a ledger raises its prefetch.
+    let may_time_out = route.has_shared_ledger || raised_prefetch.is_none() || link_speed > 0.5;
+    let quota = pick(rng, &[2, 7, 200, 1000]);
     Scenario {
-        bridges: rng.random_range(1..=if route.has_shared_ledger { 3 } else { 2 }),
+        bridges: pick(rng, if route.has_shared_ledger { &[1, 2, 3] } else { &[1, 1, 2] }),
         transactional,
-        prefetch: pick(rng, &[12, 60]),
-        quota: pick(rng, &[2, 7, 200, 200]),
-        link_speed: pick(rng, &[0.05, 0.6, 0.6]),
+        raised_prefetch,
+        inherits_prefetch: inherited.is_some(),
+        prefetch,
+        quota,
+        growth: pick(rng, &[1, 1, 5]).min(quota),
+        consumer_timeout: (rng.random() && may_time_out).then_some(consumer_timeout),
+        order_ack_delay: Duration::from_millis(pick(rng, &[500, 500, 5000])),
+        link_speed,
         has_priorities: rng.random_ratio(1, 4),
-        adapts_prefetch: may_adapt && rng.random_ratio(1, 4),
         ..route
     }
 }
 
 fn draw_episode(rng: &mut StdRng, scenario: Scenario) -> Episode {
-    use Condition::{ConsumersRefused, DiskFull, KeyMissing, SlowReader, WindowsOff, WindowsSilent};
     let failures = [Fault::Crash, Fault::Crash, Fault::Restart, Fault::BrokerCut, Fault::Reload];
     let incident = pick(rng, &[Incident::NameMoves, Incident::Restore, Incident::OtherProgram(3)]);
     // A "safe" route loses with its disk what it has settled.
     let is_possible = incident != Incident::Restore || scenario.settle_after.is_none();
-    let conditions = [DiskFull, WindowsOff, WindowsSilent, SlowReader(2), SlowReader(8), KeyMissing, ConsumersRefused];
+    let mut conditions = vec![
+        Condition::DiskFull,
+        Condition::WindowsOff,
+        Condition::WindowsSilent,
+        Condition::SlowReader(2),
+        Condition::SlowReader(SLOWEST_READ),
+        Condition::SlowsDown,
+        Condition::KeyMissing,
+        Condition::ConsumersRefused,
+    ];
+    if scenario.consumer_timeout.is_some() {
+        conditions.extend([Condition::SlowsDown; 2]);
+    }
+    if scenario.transactional {
+        conditions.extend([Fault::Restart, Fault::Reload].map(Condition::Unread));
+    }
+    let condition = pick(rng, &conditions);
+    // Only a long backlog shows what a slow destination does to a large window.
+    let is_long = condition == Condition::SlowsDown && scenario.raised_prefetch == Some(480);
     Episode {
-        condition: pick(rng, &conditions),
-        failure: rng.random_ratio(5, 6).then(|| pick(rng, &failures)),
+        condition,
+        failure: rng.random_ratio(if is_long { 1 } else { 3 }, 4).then(|| pick(rng, &failures)),
         seconds_per_period: pick(rng, &[3, 3, 6, 15]),
-        incident: (is_possible && rng.random()).then_some(incident),
-        messages: MESSAGES / 2,
+        incident: (is_possible && rng.random_ratio(1, 3)).then_some(incident),
+        messages: if is_long { 600 } else { MESSAGES / 2 },
+        ends_with_reload: rng.random(),
     }
 }
 
-impl Run {
-    fn new(scenario: Scenario, mut rng: StdRng) -> Self {
-        let ids = pick(&mut rng, &[Ids::Missing, Ids::Reused, Ids::Reused]);
-        let mut world = World::new(scenario, rng);
-        let routes = bridge::routes(scenario);
-        let bridges = (0..scenario.bridges).map(|address| Bridge::new(address, routes.clone(), &mut world)).collect();
-        Self { world, bridges, ids, published: 0 }
-    }
-
-    fn endure(&mut self, episode: Episode) {
-        println!("{:?}: {episode:?}", self.world.now);
-        self.set(episode.condition, true);
-        for number in self.published..self.published + episode.messages {
-            self.world.publish(number, self.ids);
-        }
-        self.published += episode.messages;
-        self.expose(if self.ids == Ids::Missing { "missing-id" } else { "none" });
-        self.expose(if self.bridges.len() > 1 { "second-bridge" } else { "none" });
-        let incident_at = self.world.rng.random_range(0..REPETITIONS);
-        for repetition in 0..REPETITIONS {
-            let jitter = Duration::from_millis(self.world.rng.random_range(0..1000));
-            self.pass(Duration::from_secs(episode.seconds_per_period) + jitter);
-            if let Some(incident) = episode.incident.filter(|_| repetition == incident_at) {
-                self.cause(incident);
-            }
-            if let Some(failure) = episode.failure {
-                self.inject(failure);
-            }
-        }
-        if matches!(episode.condition, Condition::WindowsOff | Condition::WindowsSilent | Condition::KeyMissing) {
-            self.expose_to_failure();
-        }
-        // Slow reading alone lasts until the last message.
-        if episode.failure.is_none() && matches!(episode.condition, Condition::SlowReader(_)) {
-            self.finish();
-        }
-        self.set(episode.condition, false);
-        self.finish();
-    }
-
-    fn set(&mut self, condition: Condition, is_on: bool) {
-        let until = if is_on { self.world.now + Duration::from_hours(24) } else { self.world.now };
-        match condition {
-            Condition::DiskFull => self.bridges.iter_mut().for_each(|bridge| bridge.full_until = until),
-            Condition::WindowsOff => self.world.windows.off_until = until,
-            Condition::WindowsSilent => self.world.windows.reads_at = [until; QUEUES],
-            Condition::SlowReader(seconds) => {
-                self.world.windows.read_time = Duration::from_secs(seconds) * is_on.into();
-            }
-            Condition::KeyMissing => self.world.is_key_missing = is_on,
-            Condition::ConsumersRefused => self.world.broker.refuses_consumers = is_on,
-        }
-    }
-
-    fn cause(&mut self, incident: Incident) {
-        match incident {
-            Incident::NameMoves => {
-                // The new machine does not know what the former one has received.
-                self.expose("source-changed");
-                self.expose_to_failure();
-                self.world.windows.replace_machine();
-                self.bridges.iter_mut().for_each(|bridge| bridge.inject(Fault::SessionCut, &mut self.world));
-            }
-            Incident::Restore => {
-                self.inject(Fault::Restore);
-                self.expose("disk-lost");
-            }
-            Incident::OtherProgram(times) => {
-                self.expose("other-consumer");
-                for _ in 0..times {
-                    let prefetch = pick(&mut self.world.rng, &[1, 5, 100]);
-                    let channel = self.world.broker.open(0, prefetch);
-                    self.inject(Fault::BrokerCut);
-                    for _ in 0..pick(&mut self.world.rng, &[2, 20]) {
-                        self.world.broker.serve(channel, 0, &mut self.world.audit);
-                        self.pass(Duration::from_secs(1));
-                    }
-                    self.world.broker.cut(channel, &mut self.world.audit);
-                }
-            }
-        }
-    }
-
-    fn inject(&mut self, fault: Fault) {
-        self.expose_to_failure();
-        let consuming = self.bridges.iter().position(|bridge| bridge.holds_deliveries(&self.world));
-        let index = consuming.unwrap_or_else(|| self.world.rng.random_range(0..self.bridges.len()));
-        self.bridges[index].inject(fault, &mut self.world);
-    }
-
-    fn expose_to_failure(&mut self) {
-        self.expose(if self.bridges.len() > 1 { "failover" } else { "none" });
-        self.expose(if self.world.audit.was_full { "quota-full" } else { "none" });
-    }
-
-    /// Notes an event of the promise for all messages in transit.
-    fn expose(&mut self, event: &'static str) {
-        for queue in 0..QUEUES {
-            let on_bridges = self.bridges.iter_mut().flat_map(|bridge| bridge.bodies(queue));
-            let in_transit = self.world.broker.bodies(queue).chain(on_bridges);
-            self.world.audit.exposed[queue].extend(in_transit.map(|body| (body, event)));
-        }
-    }
-
-    fn pass(&mut self, time: Duration) {
-        let end: Moment = self.world.now + time;
-        while self.world.now < end {
-            self.world.step(STEP, &mut self.bridges);
-        }
-    }
-
-    /// Waits for the route to resume by itself.
-    fn finish(&mut self) {
-        let deadline = self.world.now + Duration::from_mins(80);
-        while !(self.world.broker.is_empty() && self.bridges.iter().all(Bridge::owns_nothing)) {
-            self.pass(Duration::from_secs(2));
-            assert!(self.world.now < deadline, "messages are stuck");
-        }
-        audit::check_outcome(&self.world, &self.bridges, self.ids);
-    }
+/// Returns for each episode whether the promise has excused neither a repeat nor a reordering of most of its messages.
+fn simulate(seed: u64) -> Vec<bool> {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let scenario = draw_scenario(&mut rng);
+    println!("seed {seed}: {scenario:?}");
+    let episodes: Vec<_> = (0..rng.random_range(1..=2)).map(|_| draw_episode(&mut rng, scenario)).collect();
+    let mut run = Run::new(scenario, rng);
+    episodes.into_iter().map(|episode| run.endure(episode)).collect()
 }
 
 #[test]
-fn no_lasting_fault_or_repeated_failure_uses_up_the_delivery_limit() {
-    let mut highest = 0;
+fn after_any_lasting_fault_or_repeated_failure_the_route_resumes_and_has_kept_its_promise() {
+    let mut judged = Vec::new();
+    let mut failed = Vec::new();
     for seed in test_support::seeds::range(SEEDS) {
-        let mut rng = StdRng::seed_from_u64(seed);
-        let scenario = draw_scenario(&mut rng);
-        println!("seed {seed}: {scenario:?}");
-        let episodes: Vec<_> = (0..rng.random_range(1..=2)).map(|_| draw_episode(&mut rng, scenario)).collect();
-        let mut run = Run::new(scenario, rng);
-        for episode in episodes {
-            run.endure(episode);
+        match std::panic::catch_unwind(|| simulate(seed)) {
+            Ok(episodes) => judged.extend(episodes),
+            Err(_) => failed.push(seed),
         }
-        highest = highest.max(run.world.audit.most_returns);
     }
-    println!("no message has gone back more than {highest} times");
+    let percent = 100 * judged.iter().filter(|is_judged| **is_judged).count() / judged.len().max(1);
+    println!("{percent} % of {} episodes have judged both repeats and order", judged.len());
+    assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
+    assert!(percent >= 75 || judged.len() < 100, "the promise excuses too much");
 }
 
-/// Asserts that an episode is harmless, and that the flaws make it fatal.
+#[test]
+fn the_seeds_that_have_found_a_fault_pass() {
+    for seed in REGRESSIONS {
+        simulate(seed);
+    }
+}
+
+/// Asserts that an episode is harmless in `sound`, and fails in `flawed` with these words.
+fn finds(sound: Scenario, flawed: Scenario, episode: Episode, words: &str) {
+    let run = |scenario| Run::new(scenario, StdRng::seed_from_u64(0)).endure(episode);
+    run(sound);
+    let failure = std::panic::catch_unwind(|| run(flawed)).unwrap_err();
+    assert!(failure.downcast_ref::<String>().unwrap().contains(words));
+}
+
 fn needs_the_rule(scenario: Scenario, episode: Episode, flaws: Flaws) {
-    let run = |flaws| Run::new(Scenario { flaws, ..scenario }, StdRng::seed_from_u64(0)).endure(episode);
-    run(Flaws::default());
-    let failure = std::panic::catch_unwind(|| run(flaws)).unwrap_err();
-    assert!(failure.downcast_ref::<String>().unwrap().contains("delivery limit"));
+    finds(scenario, Scenario { flaws, ..scenario }, episode, "delivery limit");
 }
 
 const CRASH_LOOP: Episode = Episode {
@@ -254,24 +184,53 @@ const CRASH_LOOP: Episode = Episode {
     seconds_per_period: 6,
     incident: None,
     messages: MESSAGES,
+    ends_with_reload: false,
 };
 
 #[test]
 fn restarts_on_a_full_disk_need_a_look_at_the_room() {
     let episode = Episode { condition: Condition::DiskFull, failure: Some(Fault::Restart), ..CRASH_LOOP };
-    needs_the_rule(SAFE, episode, Flaws { overlooks_room: true, forgets_history: true, never_pauses: false });
+    needs_the_rule(SAFE, episode, Flaws { overlooks_room: true, forgets_history: true, ..Flaws::default() });
 }
 
 #[test]
 fn a_slow_reader_behind_a_full_quota_needs_a_window_that_fits() {
     let scenario = Scenario { prefetch: 120, quota: 2, link_speed: 0.05, ..SAFE };
-    let episode = Episode { condition: Condition::SlowReader(8), failure: None, ..CRASH_LOOP };
-    needs_the_rule(scenario, episode, Flaws { overlooks_room: true, never_pauses: true, forgets_history: false });
+    let episode = Episode { condition: Condition::SlowReader(SLOWEST_READ), failure: None, ..CRASH_LOOP };
+    needs_the_rule(scenario, episode, Flaws { overlooks_room: true, never_pauses: true, ..Flaws::default() });
 }
 
 #[test]
 fn crashes_of_a_shared_route_need_a_history_that_survives_them() {
     for bridges in [1, 2] {
         needs_the_rule(Scenario { bridges, ..SHARED }, CRASH_LOOP, Flaws { forgets_history: true, ..Flaws::default() });
+    }
+}
+
+#[test]
+fn a_shared_route_needs_a_window_that_a_slow_destination_takes_within_the_consumer_timeout() {
+    let flaws = Flaws { never_pauses: true, ..Flaws::default() };
+    let consumer_timeout = Some(Duration::from_secs(40));
+    let order_ack_delay = Duration::from_secs(5);
+    let sound = Scenario {
+        bridges: 1,
+        raised_prefetch: Some(480),
+        quota: 1000,
+        consumer_timeout,
+        order_ack_delay,
+        flaws,
+        ..SHARED
+    };
+    let episode = Episode { condition: Condition::SlowsDown, failure: None, messages: 300, ..CRASH_LOOP };
+    finds(sound, Scenario { inherits_prefetch: true, ..sound }, episode, "delivery limit");
+}
+
+#[test]
+fn a_raised_quota_needs_a_route_that_takes_what_fits() {
+    let sound = Scenario { prefetch: 60, quota: 200, ..SAFE };
+    let flawed = Scenario { flaws: Flaws { wants_half_the_quota: true, ..Flaws::default() }, ..sound };
+    for repair in [Fault::Reload, Fault::Restart] {
+        let episode = Episode { condition: Condition::Unread(repair), failure: None, ..CRASH_LOOP };
+        finds(sound, flawed, episode, "reports a full queue");
     }
 }

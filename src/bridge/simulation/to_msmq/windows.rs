@@ -8,7 +8,8 @@ use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{Guid, MessageId, TxSequenceId, UserMessage};
 
-const ORDER_ACK_TIMEOUT: Duration = Duration::from_millis(500);
+/// Each message restarts the timer of the order acknowledgment, but only for this long (3.1.3.2).
+const MAX_ORDER_ACK_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(super) struct Windows {
@@ -17,7 +18,10 @@ pub(super) struct Windows {
     /// When it reads the next message for each queue, and how long one takes.
     pub(super) reads_at: [Moment; QUEUES],
     pub(super) read_time: Duration,
+    /// Whether no program reads its queues, so that it sends no positive final acknowledgments.
+    pub(super) keeps_messages: bool,
     answers_obsolete: bool,
+    order_ack_delay: Duration,
     history: HashSet<MessageId>,
     refused: HashMap<MessageId, u32>,
     sequences: BTreeMap<(Guid, usize), Sequence>,
@@ -28,6 +32,7 @@ struct Sequence {
     id: TxSequenceId,
     number: u32,
     order_ack_at: Option<Moment>,
+    unacknowledged_since: Moment,
     /// Order acknowledgments go to the address that the sequence last came from (3.1.7.17).
     address: usize,
     /// Pending negative final acknowledgments. They are recoverable, so they stay until the sender has processed them.
@@ -35,8 +40,8 @@ struct Sequence {
 }
 
 impl Windows {
-    pub(super) fn new(answers_obsolete: bool) -> Self {
-        Self { answers_obsolete, ..Self::default() }
+    pub(super) fn new(answers_obsolete: bool, order_ack_delay: Duration) -> Self {
+        Self { answers_obsolete, order_ack_delay, ..Self::default() }
     }
 
     /// Lets the name lead to a new machine. The former one has sent its refusals by then.
@@ -68,7 +73,11 @@ impl Windows {
         // 3.1.5.8.6.
         let last = self.sequences.entry((message.id().source, queue)).or_default();
         if self.answers_obsolete || place.id >= last.id {
-            (last.order_ack_at, last.address) = (Some(now + ORDER_ACK_TIMEOUT), address);
+            if last.order_ack_at.is_none() {
+                last.unacknowledged_since = now;
+            }
+            last.order_ack_at = Some((now + self.order_ack_delay).min(last.unacknowledged_since + MAX_ORDER_ACK_DELAY));
+            last.address = address;
         }
         let continues = place.id == last.id && place.number > last.number && place.previous <= last.number;
         if continues || place.id > last.id && place.previous == 0 {
@@ -85,6 +94,11 @@ impl Windows {
     /// Returns the first negative final acknowledgment for a sender.
     pub(super) fn refusal(&self, sender: Guid, queue: usize, now: Moment) -> Option<(SequencePosition, MessageId)> {
         self.sequences.get(&(sender, queue)).filter(|_| now >= self.off_until)?.refusals.front().copied()
+    }
+
+    /// A refused message counts for every queue.
+    pub(super) fn has_read(&self, queue: usize, body: u32) -> bool {
+        self.queues[queue].iter().chain(self.refused.values()).any(|other| *other == body)
     }
 
     pub(super) fn refused_body(&self, id: MessageId) -> u32 {

@@ -52,13 +52,6 @@ pub(super) fn problem((conflict, routes): (&Conflict, &Vec<String>)) -> Problem 
             "a takeover can stall or change the order",
             "give all bridges the same route file, and reload them",
         ),
-        Conflict::FixedPrefetch(bridge) => (
-            format!(
-                "the route has raised its prefetch for a backlog, but bridge {bridge} would take over with a smaller one"
-            ),
-            "a takeover can repeat messages or change their order",
-            "give that bridge mqbridge 0.6 or later and the same route file, without from.prefetch, and reload it",
-        ),
         Conflict::MissingIds => (
             "messages without a message-id have arrived in the last hour".to_owned(),
             "they can arrive twice after a failure",

@@ -25,7 +25,7 @@ fn gate(history: History) -> Gate {
 #[test]
 fn the_prefetch_stays_while_a_restored_bridge_has_records_to_resend() {
     for (records, expected) in [(0, 1), (3, PREFETCH)] {
-        let shortage = Some(Shortage { queue: 0, largest: MESSAGE_BYTES });
+        let shortage = Some(Shortage { queue: 0, next: MESSAGE_BYTES, largest: MESSAGE_BYTES });
         let mut gate = gate(History { returns: Attempt::MANY_RETURNS, shortage, ..History::default() });
         let sharing = restored_after(records);
         let tracker = DeliveryTracker::default();
@@ -33,7 +33,7 @@ fn the_prefetch_stays_while_a_restored_bridge_has_records_to_resend() {
         let changes = Changes { has_connection_failed: false, has_reloaded: false, has_takeover_ended: false };
         let conditions = Conditions { obstacle: None, used: 0, free: QUOTA, limit };
         gate.on_inspected(conditions, changes, Some(&sharing), &tracker, Moment::ZERO);
-        let (_, prefetch) = gate.take(QueueState::default(), Some(&sharing), &tracker, Moment::ZERO);
+        let (_, prefetch) = gate.take(None, Some(&sharing), &tracker, Moment::ZERO);
         assert_eq!(prefetch.count, expected);
     }
 }
@@ -43,12 +43,12 @@ fn only_a_refused_consumer_is_no_return() {
     let returns_after = |kind, has_kept_connection, has_had_delivery| {
         let mut rig = Rig::new();
         let mut gate = gate(History::default());
-        gate.take(QueueState::default(), None, &rig.tracker, rig.now);
+        gate.take(None, None, &rig.tracker, rig.now);
         if has_had_delivery {
             rig.deliver(1);
         }
         gate.on_inlet_failed(&Fault::plain(kind, "closed"), has_kept_connection, &rig.consumer, rig.now);
-        gate.take(QueueState::default(), None, &rig.tracker, rig.now).0.returns - 1
+        gate.take(None, None, &rig.tracker, rig.now).0.returns - 1
     };
     assert_eq!(returns_after(FaultKind::Other, true, false), 0);
     assert_eq!(returns_after(FaultKind::Other, true, true), 1);

@@ -8,16 +8,16 @@ use super::gatekeeping::RouteGate;
 use super::ledger_link::TakeoverSession;
 use super::{Io, LedgerLink, Refusal, Route, Write};
 use crate::bridge::amqp_in::consumer::{
-    Action, CloseReason, Consumer, ConsumerOptions, Event, GateOptions, Prefetch, PreparedMessage, SharingAction,
-    TranslationJob, WindowLimits,
+    Action, CloseReason, Consumer, ConsumerOptions, Event, GateOptions, History, Hold, Prefetch, PreparedMessage,
+    SharingAction, TranslationJob, WindowLimits,
 };
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::tracker::{ChannelOptions, DeliveryTracker};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::simulation::to_msmq::broker::place;
-use crate::bridge::simulation::to_msmq::disk::{Disk, MESSAGE_BYTES};
-use crate::bridge::simulation::to_msmq::{GROWING, World, number};
+use crate::bridge::simulation::to_msmq::disk::Disk;
+use crate::bridge::simulation::to_msmq::{BASE_PREFETCH, World, number};
 use crate::bridge::translate::{TranslationContext, encode, to_msmq};
 use crate::config::{ReturnOptions, ReturnRoute};
 use crate::mqqb::Moment;
@@ -32,6 +32,8 @@ pub(super) struct Intake {
     gate: RouteGate,
     /// `None` while it does not consume.
     channel: Option<u64>,
+    /// What the gate has returned for a subscription that has not begun yet.
+    subscribing: Option<(History, Prefetch)>,
     /// Whether the broker has refused the channel, and the connection has lasted since.
     is_refused: bool,
     /// When a standby next asks for the queue's counts.
@@ -59,7 +61,7 @@ impl Submission {
         if !self.stream.is_broken() {
             self.row = disk.store(
                 self.prepared_message.queue,
-                encode(&self.prepared_message.content).unwrap(),
+                (encode(&self.prepared_message.content).unwrap(), self.prepared_message.bytes as u64),
                 self.marks,
                 self.record,
             );
@@ -81,11 +83,13 @@ impl Intake {
         let World { scenario, now, .. } = *world;
         let fingerprinter = Fingerprinter::new(&route, options.ledger.as_deref());
         tracker.on_route_started(fingerprinter.source(), now);
-        let fixed = WindowLimits { base: scenario.prefetch, quota: scenario.quota * MESSAGE_BYTES };
+        let fixed = WindowLimits { base: scenario.prefetch, quota: disk.quota };
+        // A window may fill a sixteenth of the quota, and a delivery has about 48 bytes.
+        let growing = |prefetch| WindowLimits { base: BASE_PREFETCH, quota: 16 * 48 * u64::from(prefetch) };
         let gate_options = GateOptions {
             source: fingerprinter.source(),
-            limits: if scenario.adapts_prefetch { GROWING } else { fixed },
-            adapts_prefetch: scenario.adapts_prefetch,
+            limits: scenario.raised_prefetch.map_or(fixed, growing),
+            adapts_prefetch: scenario.raised_prefetch.is_some(),
             is_confirmed: scenario.settle_after.is_none(),
             jitter: world.rng.random(),
         };
@@ -94,8 +98,9 @@ impl Intake {
             route,
             options,
             fingerprinter,
-            gate: RouteGate::load(queue, gate_options, disk, now),
+            gate: RouteGate::load(queue, gate_options, disk, world),
             channel: None,
+            subscribing: None,
             is_refused: false,
             asks_at: now,
             unfinished: None,
@@ -109,6 +114,10 @@ impl Intake {
 
     pub(super) const fn is_closed(&self) -> bool {
         self.consumer.is_none()
+    }
+
+    pub(super) fn reports(&self, cause: &str) -> bool {
+        matches!(self.gate.gate.hold(), Some(Hold::Fault(fault)) if fault.redacted().cause.contains(cause))
     }
 
     /// Ends the connection to the broker.
@@ -134,6 +143,7 @@ impl Intake {
     pub(super) fn close(&mut self, world: &mut World) {
         self.cut_channel(world);
         self.channel = None;
+        self.subscribing = None;
         if let Some(link) = self.link.take() {
             link.close(world);
         }
@@ -263,10 +273,20 @@ impl Intake {
         let is_answered = self.unfinished.as_ref().is_some_and(|session| session.is_answered(queue, io.world));
         let may_consume = self.gate.inspect(consumer.sharing().as_deref(), is_answered, io);
         self.unfinished.take_if(|_| self.gate.gate.takeover().is_none());
-        if !may_consume || self.channel.is_some() || consumer.is_draining() || now < self.asks_at {
+        if let Some(taken) = self.subscribing.take() {
+            return self.open_channel(taken, consumer, io);
+        }
+        if !may_consume || consumer.is_draining() || now < self.asks_at {
             return;
         }
         self.asks_at = now + Duration::from_secs(1);
+        if let Some(channel) = self.channel {
+            // The answer comes through the channel, behind its deliveries.
+            if io.world.broker.works(channel) && !io.world.broker.is_sending(queue) {
+                consumer.on_counts(io.world.broker.counts(queue), io.tracker);
+            }
+            return;
+        }
         let Some(sharing) = consumer.sharing().filter(|_| io.world.scenario.takes_turns) else {
             return self.subscribe(consumer, io);
         };
@@ -274,14 +294,19 @@ impl Intake {
         sharing.roster.on_counts(Some(io.world.broker.counts(queue)), Duration::from_mins(1), now);
     }
 
-    fn subscribe(&mut self, consumer: &mut Consumer<Box<UserMessage>>, io: &mut Io<'_>) {
+    fn subscribe(&mut self, consumer: &mut Consumer<Box<UserMessage>>, io: &Io<'_>) {
         if !consumer.is_draining() {
-            let prefetch = self.gate.take(consumer.sharing().as_deref(), io);
-            self.open_channel(prefetch, consumer, io);
+            self.subscribing = Some(self.gate.take(consumer.sharing().as_deref(), io));
         }
     }
 
-    fn open_channel(&mut self, prefetch: Prefetch, consumer: &mut Consumer<Box<UserMessage>>, io: &mut Io<'_>) {
+    fn open_channel(
+        &mut self,
+        (history, prefetch): (History, Prefetch),
+        consumer: &mut Consumer<Box<UserMessage>>,
+        io: &mut Io<'_>,
+    ) {
+        self.gate.save(history, io);
         let Io { world, tracker, .. } = io;
         let channel = *self.channel.insert(world.broker.open(self.queue.0 as usize, prefetch.count));
         self.is_refused = world.broker.refuses_consumers;
@@ -292,7 +317,8 @@ impl Intake {
     }
 
     fn end(&mut self, mut consumer: Consumer<Box<UserMessage>>, reason: CloseReason, io: &mut Io<'_>) {
-        io.world.audit.prefetch_changes += usize::from(matches!(reason, CloseReason::Resized(_)));
+        let is_resized = matches!(reason, CloseReason::Resized(_)) && io.world.broker.works(self.channel());
+        io.world.audit.prefetch_changes += usize::from(is_resized);
         if io.world.broker.works(self.channel()) {
             io.world.broker.serve(self.channel(), usize::MAX, &mut io.world.audit);
             io.tracker.on_close_confirmed(consumer.channel(), self.fingerprinter.source());
@@ -303,14 +329,14 @@ impl Intake {
         self.unfinished = session.filter(|_| self.gate.gate.takeover().is_some());
         self.close(io.world);
         if let Some(sharing) = consumer.sharing() {
-            io.world.streams[self.queue.0 as usize].append(0, sharing.farewell());
+            io.world.streams[self.queue.0 as usize].append(0, sharing.farewell(is_resized));
         }
     }
 
     fn open(&mut self, io: &mut Io<'_>) {
         let source = self.fingerprinter.source();
         let mut sharing = None;
-        let mut prefetch = None;
+        let mut taken = None;
         if self.gate.gate.deadline().is_some_and(|at| io.world.now < at) {
             return;
         }
@@ -318,7 +344,7 @@ impl Intake {
             if !self.gate.inspect(None, false, io) {
                 return;
             }
-            prefetch = Some(self.gate.take(None, io));
+            taken = Some(self.gate.take(None, io));
         } else {
             let link = self.link.get_or_insert_with(|| LedgerLink::open(self.queue.0 as usize, self.fingerprinter, io));
             let Some(state) = link.catch_up(io.world) else { return };
@@ -344,8 +370,8 @@ impl Intake {
             jitter: io.world.rng.random(),
         };
         let mut consumer = Consumer::new(options, sharing, io.tracker, io.world.now);
-        if let Some(prefetch) = prefetch {
-            self.open_channel(prefetch, &mut consumer, io);
+        if let Some(taken) = taken {
+            self.open_channel(taken, &mut consumer, io);
         }
         self.consumer = Some(consumer);
         let copies = io.tracker.take_copies();
@@ -368,7 +394,7 @@ impl Intake {
         PreparedMessage {
             number: job.number,
             queue: self.queue,
-            bytes: MESSAGE_BYTES as usize,
+            bytes: io.world.scenario.size(number(&job.message.body)) as usize,
             content: Box::new(message),
         }
     }

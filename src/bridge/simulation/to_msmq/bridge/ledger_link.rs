@@ -7,8 +7,8 @@ use rand::RngExt;
 use super::Io;
 use crate::bridge::amqp_in::consumer::{REPEAT_INTERVAL, Retransmission, Sharing, SharingAction, SharingEvent};
 use crate::bridge::deliveries::Fingerprinter;
-use crate::bridge::deliveries::ledger::Presence;
-use crate::bridge::simulation::to_msmq::{GROWING, World, number};
+use crate::bridge::deliveries::ledger::{Note, Presence, Role};
+use crate::bridge::simulation::to_msmq::{BASE_PREFETCH, World, number};
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId, UserMessage};
@@ -73,8 +73,13 @@ impl TakeoverSession {
 
 impl LedgerLink {
     pub(super) fn open(queue: usize, fingerprinter: Fingerprinter, io: &mut Io<'_>) -> Self {
+        let World { scenario, streams, .. } = io.world;
+        if scenario.inherits_prefetch && streams[queue].entries.is_empty() {
+            let farewell = Presence { role: Role::Gone, prefetch: scenario.raised_prefetch, ..Presence::default() };
+            streams[queue].entries.push(Note::Presence(farewell).encode(fingerprinter.queue(), 0));
+        }
         let writer = io.world.rng.random();
-        let prefetch = io.world.scenario.adapts_prefetch.then_some(GROWING.base);
+        let prefetch = io.world.scenario.raised_prefetch.map(|_| BASE_PREFETCH);
         let presence = Presence { guid: io.disk.guid.to_string(), process: writer, prefetch, ..Presence::default() };
         let (sharing, hello) = Sharing::new(fingerprinter.queue(), io.disk.guid, writer, io.disk.stamp(), presence);
         io.world.streams[queue].append(writer, hello);
