@@ -19,35 +19,35 @@ use super::queues::{Queue, channel};
 use super::{BODY, BURST, TIMEOUT, WINDOW_BYTES, text};
 use crate::harness::vectors::key;
 
-/// The relay has the default prefetch of the routes that it is compared with.
-const PREFETCH: u16 = 256;
-const TRANSACTIONAL_PREFETCH: u16 = 2048;
+/// The defaults of the routes. The relay runs with each, and the faster run counts.
+const PREFETCHES: [u16; 2] = [256, 2048];
 
-/// The rows of `back-transactional`: when the order acknowledgments come, and whether the route has a shared ledger.
-const TRANSACTIONAL_CASES: [(&str, OrderAckMode, bool); 3] = [
-    ("at once", OrderAckMode::AtOnce, false),
-    ("500 ms", OrderAckMode::Timer, false),
-    ("shared", OrderAckMode::Timer, true),
+/// The rows of `back-transactional`: when the order acknowledgments come, and the further keys of a shared route.
+const TRANSACTIONAL_CASES: [(&str, OrderAckMode, Option<&str>); 4] = [
+    ("at once", OrderAckMode::AtOnce, None),
+    ("500 ms", OrderAckMode::Timer, None),
+    ("shared", OrderAckMode::Timer, Some("")),
+    ("prefetch 20000", OrderAckMode::Timer, Some("prefetch = 20000")),
 ];
 
 pub(super) async fn recoverable(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    let bare = relay_row(queue, messages, PREFETCH, table).await;
+    let bare = relay_row(queue, messages, table).await;
     let case = Case { from: "", to: "", order_acks: OrderAckMode::AtOnce, has_final_acks: false };
     for program in Program::all() {
         table.add(format!("recoverable{}", program.suffix), bridge(&program, queue, messages, case, bare).await);
     }
 }
 
-/// With default settings, on one bridge and with a shared ledger.
+/// On one bridge and with a shared ledger.
 pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    let bare = relay_row(queue, messages, TRANSACTIONAL_PREFETCH, table).await;
-    let chosen = text("MQBRIDGE_BENCH_CASES", "at once,500 ms,shared");
-    for (name, order_acks, is_shared) in TRANSACTIONAL_CASES.into_iter().filter(|case| chosen.contains(case.0)) {
-        // A route needs one window to measure the delay, and the last acknowledgment comes late too.
-        let is_long = order_acks == OrderAckMode::Timer && BODY.len() <= 1024;
+    let bare = relay_row(queue, messages, table).await;
+    let chosen = text("MQBRIDGE_BENCH_CASES", "at once,500 ms,shared,prefetch 20000");
+    for (name, order_acks, shared) in TRANSACTIONAL_CASES.into_iter().filter(|case| chosen.contains(case.0)) {
+        // A large window needs many messages, because the last acknowledgment comes late too.
+        let is_long = order_acks == OrderAckMode::Timer && shared != Some("") && BODY.len() <= 1024;
         for program in Program::all() {
             let ledger = format!("acknowledge = 'confirmed'\nledger = '{}.{}'", queue.name, rand::random::<u32>());
-            let from = if is_shared { &ledger } else { "" };
+            let from = &shared.map(|keys| format!("{ledger}\n{keys}")).unwrap_or_default();
             let case = Case { from, to: "delivery = 'transactional'", order_acks, has_final_acks: true };
             let cells = bridge(&program, queue, if is_long { 5 * messages } else { messages }, case, bare).await;
             table.add(format!("{name}{}", program.suffix), cells);
@@ -55,9 +55,13 @@ pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mu
     }
 }
 
-async fn relay_row(queue: &Queue<'_>, messages: usize, prefetch: u16, table: &mut Table) -> Figures {
-    fill(queue, messages).await;
-    let bare = relay(queue, messages, prefetch).await;
+async fn relay_row(queue: &Queue<'_>, messages: usize, table: &mut Table) -> Figures {
+    let mut runs = Vec::new();
+    for prefetch in PREFETCHES {
+        fill(queue, messages).await;
+        runs.push(relay(queue, messages, prefetch).await);
+    }
+    let bare = runs.into_iter().max_by(|one, other| one.rate.total_cmp(&other.rate)).unwrap();
     table.add("relay", [bare.beside(bare), vec![("peak MiB", f64::NAN)]].concat());
     bare
 }
