@@ -477,7 +477,7 @@ pub(crate) fn no_acknowledgment() -> Fault {
 fn little_room(limit: &StoreError) -> Fault {
     let cause = "the bridge has room for only some of the waiting messages";
     store_fault(limit).edit(|it| {
-        it.cause = cause.to_owned();
+        cause.clone_into(&mut it.cause);
         it.reason = format!("{cause}, and the others would go back to the broker again; mqbridge reload tries at once");
     })
 }
