@@ -90,6 +90,11 @@ impl AckReceiver {
 
     /// Removes the acknowledged messages, or keeps them until their final acknowledgment.
     async fn on_order_ack(&self, queue: &OutgoingQueue, id: TxSequenceId, number: u32, peer: Peer, verdict: Verdict) {
+        let is_unknown = queue.sequence().arrival(id, number).is_none();
+        if is_unknown && self.deliveries.with(|tracker, _| tracker.is_foreign(id)) {
+            ignore(peer, MessageClass::ORDER_ACK, "it is for another bridge");
+            return verdict.rejected();
+        }
         let done = queue.sequence().on_order_ack(id, number, self.clock.now());
         if done.is_empty() {
             ignore(peer, MessageClass::ORDER_ACK, "no message is waiting for it");

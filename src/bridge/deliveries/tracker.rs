@@ -186,6 +186,8 @@ struct RouteRecord {
     changed_at: Moment,
     /// Whether its shared ledger is known to have been in use.
     has_used_ledger: bool,
+    /// The time stamps that other bridges have used in that ledger.
+    foreign_stamps: BTreeSet<u32>,
     /// Grows whenever one of its messages leaves its outgoing queue, or is settled for the first time.
     finished: u64,
 }

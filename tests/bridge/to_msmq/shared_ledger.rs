@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use connector_api::Connector;
 use futures_util::FutureExt;
-use mqbridge::mqqb::wire::{MessageClass, UserMessage};
+use mqbridge::mqqb::wire::{MessageClass, OrderAckBody, TxSequenceId, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::thread_log;
@@ -14,7 +14,7 @@ use super::acknowledgments::send_as;
 use super::redelivery::{identified, wait_for_arrivals};
 use super::{eventually, pass, until};
 use crate::harness::setup::{Builder, RunningBridge, Setup, route};
-use crate::harness::transactional_receiver::{depth, final_ack, header, order_ack};
+use crate::harness::transactional_receiver::{depth, final_ack, header, order_ack, ordering};
 
 const LEDGER: &str = "out.ledger";
 
@@ -134,6 +134,40 @@ async fn a_message_that_is_refused_during_a_takeover_is_sent_again_as_the_bridge
     send_as(machine.guid, bridge.address, &[refusal(&again), refusal(&sent[0])]).await;
     until("it is kept", || depth(&bridge, "system$;deadxact") == 1).await;
     logged("no-copy").await;
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn a_late_acknowledgment_for_another_bridge_does_not_pass_for_the_sign_of_a_restored_disk() {
+    let mut machine = FakeQueueManager::new("late");
+    machine.switch_on().await;
+    let [first, second] = bridges(&machine.queue("q"));
+    first.know(&[&machine]);
+    second.know(&[&machine]);
+    let life = |setup: &Setup| {
+        let text = std::fs::read_to_string(setup.path().join("store.watermark")).unwrap();
+        let file: serde_json::Value = serde_json::from_str(text.lines().next().unwrap()).unwrap();
+        file["watermark"]["life"].as_u64().unwrap() as u32
+    };
+    let bridge = start(&first).await;
+    put(&first, 1..=2);
+    let sent = machine.wait_for(2).await;
+    // The second bridge's sequences must begin after those of the first.
+    while second.path().join("store.watermark").exists().then(|| life(&second)) <= Some(life(&first)) {
+        start(&second).await.bridge.stop().await.unwrap();
+    }
+    bridge.crash().await;
+    let bridge = start(&first).await;
+    machine.wait_for(4).await;
+
+    let sequence_id = TxSequenceId { timestamp: life(&second), ..header(&sent[0]).sequence_id };
+    let body = OrderAckBody { sequence_id, sequence_number: 1, previous_sequence_number: 0, reserved: [0; 20] };
+    let foreign = ordering(machine.guid, 9, first.guid, MessageClass::ORDER_ACK, body.encode());
+    send_as(machine.guid, bridge.address, &[foreign]).await;
+    pass(Duration::from_secs(2)).await;
+    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &first, &sent[1])]).await;
+    until("they are settled", || first.system.waiting("out") + first.system.unsettled("out") == 0).await;
+    assert_eq!((depth(&bridge, "system$;deadxact"), first.system.refused("out").len()), (0, 0));
     bridge.crash().await;
 }
 

@@ -182,6 +182,10 @@ impl Ledger {
         self.first_user_of(stamp).is_some_and(|bridge| bridge != own)
     }
 
+    pub(crate) fn stamps_of_others(&self, own: Guid) -> impl Iterator<Item = u32> {
+        self.stamps.iter().filter(move |(_, bridge)| **bridge != own).map(|(stamp, _)| *stamp)
+    }
+
     pub(crate) fn first_user_of(&self, stamp: u32) -> Option<Guid> {
         self.stamps.get(&stamp).copied()
     }

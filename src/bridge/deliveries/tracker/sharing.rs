@@ -93,6 +93,12 @@ impl DeliveryTracker {
         }
     }
 
+    /// Whether a shared ledger lists a sequence for another bridge. Its order acknowledgment can come after the end of a
+    /// takeover, and must not pass for a later sequence of this bridge, which would show a restored disk.
+    pub(crate) fn is_foreign(&self, sequence: TxSequenceId) -> bool {
+        self.sources.values().any(|route| route.foreign_stamps.contains(&sequence.timestamp))
+    }
+
     /// Whether this bridge sends a recorded message from its own outgoing queue, or has finished doing so.
     pub(crate) fn is_sent_from_here(&self, id: MessageId) -> bool {
         let entry = self.by_listed_id.get(&id).and_then(|number| self.entry(*number));
@@ -119,6 +125,7 @@ impl DeliveryTracker {
     /// the broker has their messages.
     pub(crate) fn reconcile(&mut self, id: ChannelId, ledger: &Ledger, own: Guid) {
         let Some(source) = self.channels.get(&id).map(|channel| channel.options.source) else { return };
+        self.sources.entry(source).or_default().foreign_stamps = ledger.stamps_of_others(own).collect();
         let listed = ledger.records().filter(|record| record.sent.id.source == own);
         let listed: HashMap<_, _> = listed.map(|it| ((it.sent.fingerprint, it.sent.record), it)).collect();
         let complete_from = ledger.complete_from(own);

@@ -163,7 +163,8 @@ impl Courier {
             self.fail(position, fate == FinalAckAction::DeadLetter, Cause::FinalAck(place), io);
         } else if let Some((id, number)) = io.world.windows.order_ack((io.address, queue.0 as usize), now) {
             let is_lost = io.world.scenario.loses_order_acks && io.world.rng.random_ratio(1, 12);
-            if is_lost || intake.takeover().is_some_and(|session| session.offer(id, number, io.disk.guid)) {
+            let is_foreign = self.sequence.arrival(id, number).is_none() && io.tracker.is_foreign(id);
+            if is_lost || intake.takeover().is_some_and(|it| it.offer(id, number, io.disk.guid)) || is_foreign {
                 return;
             }
             let done = self.sequence.on_order_ack(id, number, now);
