@@ -54,7 +54,6 @@ fn fill_quota(world: &mut World<'_>, messages: Vec<(usize, Kind)>) -> u32 {
     world.send(0, messages);
     world.tick_until("it returns the rest", |world| !world.problems().is_empty() && world.ready() > 0);
     world.pass(5);
-    assert_eq!(world.only_problem()["cause"], "the outgoing queue is full");
     world.ready()
 }
 
@@ -74,6 +73,7 @@ fn each_repair_of_a_full_quota_lets_the_route_resume() {
     {
         check(&case(1, Settings { quota_mib: Some(2), ..settings }, (0, 0), 1), |world| {
             assert!(fill_quota(world, vec![(20_000, Kind::Ordinary); MESSAGES]) >= 5);
+            assert_eq!(world.only_problem()["cause"], "the outgoing queue is full");
             let route = world.hosts[0].read(ROUTE_FILE);
             world.hosts[0].write(ROUTE_FILE, &route.replace("2 MiB", "3 MiB"));
             match repair {
@@ -90,10 +90,16 @@ fn each_repair_of_a_full_quota_lets_the_route_resume() {
 
 #[test]
 fn a_lack_of_space_ends_with_the_message_that_has_caused_it() {
-    for (settings, is_running) in [(SAFE, true), (Settings::SHARED, true), (SAFE, false)] {
-        check(&case(1, Settings { quota_mib: Some(2), ..settings }, (0, 0), 1), |world| {
+    for (settings, repair) in [(SAFE, "none"), (Settings::SHARED, "none"), (SAFE, "restart"), (SAFE, "reload")] {
+        check(&case(1, Settings { quota_mib: Some(2), ..settings }, (0, 0), 2), |world| {
             assert_eq!(fill_quota(world, vec![(1_100_000, Kind::Ordinary); 2]), 1);
-            if !is_running {
+            assert_eq!(world.only_problem()["cause"], "a message was larger than the room that the bridge has left");
+            if repair == "reload" {
+                // This uses up the attempt of a start.
+                world.restart(0);
+                world.pass(75);
+            }
+            if repair != "none" {
                 world.stop(0);
             }
             let other = world.start_other_program();
@@ -101,8 +107,11 @@ fn a_lack_of_space_ends_with_the_message_that_has_caused_it() {
             world.stop_other_program(&other);
             world.tick_until("the problem ends", |world| world.problems().is_empty());
             world.send_small(3);
-            if !is_running {
+            if repair != "none" {
                 world.start();
+            }
+            if repair == "reload" {
+                world.command(0, &["reload"]).unwrap();
             }
             assert_resumes(world, 1 + 3);
             Ok(())
@@ -111,21 +120,17 @@ fn a_lack_of_space_ends_with_the_message_that_has_caused_it() {
 }
 
 #[test]
-fn a_nearly_full_queue_costs_one_attempt_and_is_not_called_full() {
+fn a_nearly_full_queue_costs_three_returns_and_is_not_called_full() {
     check(&case(1, Settings { quota_mib: Some(2), ..SAFE }, (0, 0), 3), |world| {
-        // The reader has read nothing, and an operator purges some copies at a time.
-        let purge = |world: &mut World<'_>| {
-            world.command(0, &["queue", "purge", &format!("sent:{DESTINATION}"), "--limit", "5", "--yes"]).unwrap();
-        };
         let waiting = fill_quota(world, vec![(20_000, Kind::Ordinary); 130]);
-        purge(world);
-        world.tick_until("the rest is back", |world| world.ready() == waiting - 5);
-        purge(world);
-        world.pass(100);
-        assert_eq!(world.ready(), waiting - 5);
-        assert_eq!(world.only_problem()["cause"], "the bridge has room for only some of the waiting messages");
+        for left in [waiting - 5, waiting - 10, waiting - 10] {
+            world.command(0, &["queue", "purge", &format!("sent:{DESTINATION}"), "--limit", "5", "--yes"]).unwrap();
+            world.pass(100);
+            assert_eq!(world.ready(), left);
+        }
+        assert_eq!(world.only_problem()["cause"], "the bridge may have room for only some of the waiting messages");
         world.command(0, &["reload"]).unwrap();
-        assert_resumes(world, 130 + 10 - waiting as usize);
+        assert_resumes(world, 130 + 15 - waiting as usize);
         Ok(())
     });
 }

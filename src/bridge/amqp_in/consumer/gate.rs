@@ -40,6 +40,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const MAX_ROOM_WAIT: Duration = Duration::from_mins(30);
 /// A lack of space is over when all messages have fitted for this long.
 const SHORTAGE_MEMORY: Duration = Duration::from_mins(1);
+const TOO_LARGE: &str = "a message was larger than the room that the bridge has left";
+const LITTLE_ROOM: &str = "the bridge may have room for only some of the waiting messages";
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GateOptions {
@@ -122,12 +124,13 @@ pub(crate) struct Gate {
     /// The room at the last inspection, and when it has last grown or a message has last failed to fit.
     free: u64,
     short_at: Moment,
-    /// How many channels in a row have ended for lack of space. A queue may count no returns.
+    /// How many channels in a row have ended for lack of space.
     overflows: u32,
     /// The broker's last answer since the last channel.
     counts: Option<QueueCounts>,
-    /// Whether a start, a reload or a shorter queue since the last channel may have removed the message that did not fit.
-    may_be_repaired: bool,
+    /// Since the last channel: whether the process has started or the broker's queue has become shorter, and a reload.
+    may_have_changed: bool,
+    has_reloaded: bool,
 }
 
 impl Gate {
@@ -152,7 +155,8 @@ impl Gate {
             short_at: now,
             overflows: 0,
             counts: None,
-            may_be_repaired: true,
+            may_have_changed: true,
+            has_reloaded: false,
         }
     }
 
@@ -212,7 +216,7 @@ impl Gate {
         if changes.has_reloaded {
             self.history.may_have_lost = false;
             self.stable_since = None;
-            self.may_be_repaired = true;
+            self.has_reloaded = true;
         } else if changes.has_connection_failed {
             self.stable_since = self.stable_since.map(|_| now);
         }
@@ -236,7 +240,7 @@ impl Gate {
         if self.taken.is_some() {
             return;
         }
-        self.may_be_repaired |= counts.zip(self.counts).is_some_and(|(now, before)| now.ready < before.ready);
+        self.may_have_changed |= counts.map(|it| it.ready) < self.counts.map(|it| it.ready);
         // One answer is not enough, because a busy quorum queue also reports no messages and no consumers.
         let was_empty = self.is_queue_empty();
         self.counts = counts;
@@ -258,16 +262,23 @@ impl Gate {
         let waiting = self.counts.filter(|counts| counts.consumers == 0).map_or(u32::MAX, |counts| counts.ready);
         let window = largest.saturating_mul(waiting.min(self.full_prefetch().into()).into());
         let is_nearly_full = *free < used / 4;
-        let has_tried = self.history.has_returns() || self.overflows > 1;
-        // Where smaller messages fit, only an attempt shows whether the large one is still there.
-        let may_be_gone = self.may_be_repaired && !has_tried && !is_nearly_full;
+        let is_first = self.returns() <= 1;
+        let has_many_returns = self.returns() >= Attempt::MANY_RETURNS;
+        // Only an attempt shows whether the message that did not fit is still there.
+        let may_be_gone =
+            self.has_reloaded && !has_many_returns || self.may_have_changed && is_first && !is_nearly_full;
         if *free == 0 || *free < next && !may_be_gone {
-            return Some(store_fault(limit));
+            return Some(if is_nearly_full || *free == 0 { store_fault(limit) } else { reworded(limit, TOO_LARGE) });
         }
-        // Room that keeps growing will soon take the whole window, and an operator's reload ends the wait like a pause.
-        let patience = if is_nearly_full && next > 0 { MAX_ROOM_WAIT } else { MAX_ACK_DELAY };
-        let is_worth_waiting = has_tried && self.stable_since.is_some() && now < self.short_at + patience;
-        (is_worth_waiting && *free < window.min(*used)).then(|| little_room(limit))
+        // Room that keeps growing will soon take the whole window.
+        let patience = if has_many_returns && is_nearly_full && next > 0 { MAX_ROOM_WAIT } else { MAX_ACK_DELAY };
+        let is_worth_waiting = !is_first && !self.has_reloaded && now < self.short_at + patience;
+        (is_worth_waiting && *free < window.min(*used)).then(|| reworded(limit, LITTLE_ROOM))
+    }
+
+    /// Returns how often the messages have gone back. A queue may count no returns.
+    fn returns(&self) -> u32 {
+        self.history.returns.max(self.overflows)
     }
 
     /// Returns why the messages may only go back again, although they would fit.
@@ -303,9 +314,9 @@ impl Gate {
         self.inspect_at = Some(now + self.backoff.step(self.options.jitter));
     }
 
-    /// Whether [`Self::take`] needs the broker's counts.
-    pub(crate) const fn has_returns(&self) -> bool {
-        self.history.has_returns()
+    /// Whether it has a use for [`Self::on_counts`].
+    pub(crate) const fn wants_counts(&self) -> bool {
+        self.hold.is_some() || self.history.returns > 1
     }
 
     /// Begins to consume. Write the returned history, and only then subscribe.
@@ -336,7 +347,7 @@ impl Gate {
         let prefetch = Prefetch { count, is_lowered: count < full, may_grow: unconsumed.is_some() };
         self.history.on_take(self.is_queue_empty());
         self.counts = None;
-        self.may_be_repaired = false;
+        (self.may_have_changed, self.has_reloaded) = (false, false);
         self.saved = self.history;
         self.taken = Some((before, prefetch));
         self.hold = None;
@@ -348,9 +359,8 @@ impl Gate {
     /// would go back once for every quota of messages before them.
     fn fitting_prefetch(&self) -> Option<u16> {
         let largest = self.history.shortage?.largest.max(1);
-        let keeps_exceeding = self.history.has_many_returns() || self.overflows >= Attempt::MANY_RETURNS;
         let fitting = self.free.min(MAX_BACKLOG_BYTES as u64) / 2 / largest;
-        (keeps_exceeding && self.free / largest < self.full_prefetch().into())
+        (self.returns() >= Attempt::MANY_RETURNS && self.free / largest < self.full_prefetch().into())
             .then(|| u16::try_from(fitting).unwrap_or(u16::MAX).max(1))
     }
 
@@ -474,12 +484,8 @@ pub(crate) fn no_acknowledgment() -> Fault {
         .because(cause)
 }
 
-fn little_room(limit: &StoreError) -> Fault {
-    let cause = "the bridge has room for only some of the waiting messages";
-    store_fault(limit).edit(|it| {
-        cause.clone_into(&mut it.cause);
-        it.reason = format!("{cause}, and the others would go back to the broker again; mqbridge reload tries at once");
-    })
+fn reworded(limit: &StoreError, cause: &str) -> Fault {
+    store_fault(limit).because(cause).edit(|it| cause.clone_into(&mut it.cause))
 }
 
 fn paused(last_end: Option<&CloseReason>, pause: Duration) -> Fault {

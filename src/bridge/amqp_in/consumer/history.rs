@@ -59,12 +59,7 @@ impl History {
 
     /// Whether the route has nothing to look after.
     pub(super) const fn is_clear(&self) -> bool {
-        !self.has_returns() && self.shortage.is_none() && !self.may_have_lost
-    }
-
-    /// Whether messages have gone back more than once.
-    pub(super) const fn has_returns(&self) -> bool {
-        self.returns > 1
+        self.returns <= 1 && self.shortage.is_none() && !self.may_have_lost
     }
 
     pub(super) const fn has_many_returns(&self) -> bool {

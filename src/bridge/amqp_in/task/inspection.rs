@@ -66,7 +66,7 @@ impl ConsumerTask {
             gate.on_counts(unconsumed.map(|ready| QueueCounts { ready, consumers: 0 }));
             return unconsumed;
         }
-        if gate.hold().is_some() || gate.has_returns() {
+        if gate.wants_counts() {
             gate.on_counts(self.connector.queue_counts(&config.name, &config.from.queue).await);
         }
         None

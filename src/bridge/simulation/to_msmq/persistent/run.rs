@@ -23,8 +23,8 @@ use crate::store::QueueId;
 const REPETITIONS: u32 = 40;
 const STEP: Duration = Duration::from_millis(250);
 const MAX_DELAY: Duration = Duration::from_secs(45);
-/// Includes the longest pause.
-const MAX_RECOVERY: Duration = Duration::from_mins(90);
+/// Includes the longest pause, and a long backlog on a slow link.
+const MAX_RECOVERY: Duration = Duration::from_hours(3);
 /// How long a route may take to notice that its report no longer holds.
 const REPORT_DELAY: Duration = Duration::from_secs(12);
 
