@@ -117,7 +117,7 @@ pub(crate) struct Gate {
     /// Why the last channel with deliveries has ended. `None` after a start.
     last_end: Option<CloseReason>,
     takeover: Option<(MessageId, Option<String>)>,
-    /// Since when process and connection have lasted. `None` if an operator has ended the pause.
+    /// Since when process and connection have lasted. `None` once a reload or an undone attempt has ended the pause.
     stable_since: Option<Moment>,
     /// Since when it waits for the destination to acknowledge what was sent.
     unanswered_since: Option<Moment>,
@@ -367,6 +367,7 @@ impl Gate {
     /// Undoes [`Self::take`], because the history could not be written or the broker has refused the consumer.
     pub(crate) fn on_not_consumed(&mut self, fault: Fault, now: Moment) {
         self.history = self.taken.take().map_or(self.history, |(before, _)| before);
+        self.stable_since = None;
         self.on_obstacle(fault, now);
     }
 

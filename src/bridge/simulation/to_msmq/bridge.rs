@@ -219,7 +219,7 @@ impl Bridge {
             }
             Fault::Restore | Fault::Snapshot => {
                 self.exit(world);
-                self.disk = self.backup.clone();
+                self.disk.restore(&self.backup);
                 // Restored rows may since have been requeued at the broker and sent with other ids. Only the
                 // bridge's own sequence or a shared ledger can show that.
                 let Scenario { transactional, bridges, has_shared_ledger, .. } = world.scenario;

@@ -42,6 +42,11 @@ impl Disk {
         Self { guid, quota, ..Self::default() }
     }
 
+    /// The quota is a setting, and the unread messages are those of Windows.
+    pub(super) fn restore(&mut self, backup: &Self) {
+        *self = Self { quota: self.quota, unread: self.unread, ..backup.clone() };
+    }
+
     /// Returns the time stamp of the current sequences.
     pub(super) fn stamp(&self) -> u32 {
         self.epochs.last_key_value().map_or(0, |(_, stamp)| *stamp)

@@ -242,7 +242,12 @@ impl Intake {
                 Some(Action::RoundTrip) => io.world.broker.begin_round_trip(self.channel()),
                 Some(Action::Sharing(SharingAction::Subscribe)) => self.subscribe(&mut consumer, io),
                 Some(Action::Sharing(SharingAction::Verify(_))) if !io.world.broker.works(self.channel()) => {}
-                Some(Action::Sharing(action)) => self.link.as_mut().unwrap().act(action, io.world),
+                Some(Action::Sharing(action)) => {
+                    if consumer.sharing().is_some_and(|sharing| sharing.must_leave(io.disk.stamp())) {
+                        io.disk.begin_epoch(io.unix_now);
+                    }
+                    self.link.as_mut().unwrap().act(action, io.world);
+                }
                 Some(Action::ReportRepeat(_)) => {}
                 Some(Action::ReportHealthy) => self.gate.gate.on_healthy(),
                 Some(Action::Close(reason)) => return self.end(consumer, reason, io),
