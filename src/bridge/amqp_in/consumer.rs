@@ -229,7 +229,8 @@ pub(crate) struct Consumer<P> {
     sharing: Option<Sharing>,
     is_in_round_trip: bool,
     is_reopening: bool,
-    is_queue_drained: bool,
+    /// Whether no delivery was ready or in transit at the last question. `None` if the broker does not tell.
+    is_queue_drained: Option<bool>,
     overflow: Option<OverflowedDeliveries>,
     prepared: Option<PreparedMessage<P>>,
     storing: usize,
@@ -278,7 +279,7 @@ impl<P> Consumer<P> {
             sharing,
             is_in_round_trip: false,
             is_reopening: false,
-            is_queue_drained: false,
+            is_queue_drained: None,
             overflow: None,
             prepared: None,
             storing: 0,
@@ -437,13 +438,14 @@ impl<P> Consumer<P> {
         }
     }
 
-    /// Lets a shared route give up an inherited prefetch as soon as it holds the end of the backlog.
-    pub(crate) fn on_counts(&mut self, counts: QueueCounts, tracker: &DeliveryTracker) {
-        // A quorum queue that is too busy to answer reports no consumers.
-        self.is_queue_drained = self.sharing.is_some() && counts == QueueCounts { ready: 0, consumers: 1 };
-        if let Some(window) = self.window.as_mut().filter(|_| self.is_queue_drained) {
-            window.shrink(self.backlog.deliveries.len() + tracker.open_deliveries(self.channel));
-        }
+    /// Takes the answer that has come through the channel, behind its deliveries. A busy quorum queue reports no consumers.
+    pub(crate) fn on_counts(&mut self, counts: Option<QueueCounts>) {
+        self.is_queue_drained = counts.map(|counts| counts == QueueCounts { ready: 0, consumers: 1 });
+    }
+
+    pub(crate) fn on_question(&mut self, now: Moment) {
+        self.sharing.iter_mut().for_each(|sharing| sharing.roster.on_query(now));
+        self.is_queue_drained = Some(false);
     }
 
     /// Requeues all deliveries at once, even while messages are being stored. The channel then counts as lost.
@@ -529,7 +531,8 @@ impl<P> Consumer<P> {
             return Some(CloseReason::Reopened);
         }
         if !self.blockage.exists() && self.overflow.is_none() {
-            let shrinks = self.window.as_mut()?.wants_to_shrink(now) && self.may_shrink(tracker);
+            let at_once = self.sharing.is_some() && self.is_queue_drained == Some(true);
+            let shrinks = self.window.as_mut()?.wants_to_shrink(at_once, now) && self.may_shrink(tracker);
             let window = self.window.as_ref()?;
             let widened = tracker.take_stall(self.channel).and_then(|stall| window.widened(stall));
             return widened.or(shrinks.then_some(window.limits.base)).map(CloseReason::Resized);
@@ -558,14 +561,12 @@ impl<P> Consumer<P> {
         self.blockage.give_up()
     }
 
-    /// Before a shared route's first delivery, a dead consumer may hold a whole window. A waiting one would take a large one.
+    /// Whether a new channel would return nothing, and no other consumer may have the large window.
     fn may_shrink(&self, tracker: &mut DeliveryTracker) -> bool {
         let has_all = !self.may_have_redeliveries(tracker) && self.sharing.as_ref().is_none_or(Sharing::is_active);
         let is_alone = self.sharing.as_ref().is_none_or(|sharing| !sharing.roster.has_active_peer());
-        self.backlog.deliveries.is_empty()
-            && is_alone
-            && (has_all || self.is_queue_drained)
-            && tracker.is_settled(self.channel)
+        let holds_nothing = self.backlog.deliveries.is_empty() && tracker.is_settled(self.channel);
+        holds_nothing && is_alone && self.is_queue_drained.unwrap_or(has_all)
     }
 
     fn begin_overflow(&mut self, queue: Option<QueueId>) {

@@ -232,6 +232,27 @@ fn a_reload_ends_a_pause_also_if_it_restarts_the_route() {
 }
 
 #[test]
+fn a_route_that_has_had_no_delivery_reports_no_returns() {
+    check(&case(1, SAFE, (0, 0), 20), |world| {
+        world.stop(0);
+        let other = world.client.consume_without_settling(&world.routes[0].queue());
+        for _ in 0..5 {
+            world.start();
+            world.tick_until("it consumes or pauses", |world| {
+                world.hosts[0].status()["return_routes"][0]["state"] != "waiting"
+            });
+            world.kill(0);
+        }
+        world.client.disconnect(&other);
+        world.start();
+        world.pass(5);
+        let failures = world.events("route_failing");
+        assert!(!format!("{failures:?}").contains("going back"), "{failures:#?}");
+        Ok(())
+    });
+}
+
+#[test]
 fn crashes_of_an_idle_route_cause_no_pause() {
     for settings in [SAFE, Settings { delivery: "recoverable", ..SAFE }, Settings::SHARED] {
         check(&case(1, settings, (0, 0), 20), |world| {

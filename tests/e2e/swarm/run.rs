@@ -190,6 +190,11 @@ impl World<'_> {
         self.endure_and_end(active, seconds, None)?;
         // A route may pause for longer than its connections have lasted: twice as long for each bridge that takes turns.
         self.pass((pause + 1) << self.hosts.len());
+        // One whose channels have ended before any delivery has to assume more.
+        let longest = self.skipped + (pause + 1) * 32;
+        let is_pausing =
+            |world: &Self| world.problems().iter().any(|it| it["cause"].to_string().contains("interrupted"));
+        self.tick_until("the pause ends", |world| world.skipped >= longest || !is_pausing(world));
         self.recover()
     }
 

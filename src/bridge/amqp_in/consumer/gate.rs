@@ -40,6 +40,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const MAX_ROOM_WAIT: Duration = Duration::from_mins(30);
 /// A lack of space is over when all messages have fitted for this long.
 const SHORTAGE_MEMORY: Duration = Duration::from_mins(1);
+const RETURNS: &str = "the same messages keep going back to the broker";
+const INTERRUPTIONS: &str = "the route keeps being interrupted before a message arrives";
 const TOO_LARGE: &str = "a message was larger than the room that the bridge has left";
 const LITTLE_ROOM: &str = "the bridge may have room for only some of the waiting messages";
 
@@ -298,11 +300,10 @@ impl Gate {
             None => tracker.has_unacknowledged(source),
         };
         self.unanswered_since = (needs_answer && is_unanswered()).then(|| self.unanswered_since.unwrap_or(now));
-        let pause = self.history.pause();
         let fault = if self.unanswered_since.is_some_and(|since| has_stalled || now >= since + MAX_ACK_DELAY) {
             no_acknowledgment()
-        } else if self.stable_since.is_some_and(|since| now < since + pause) {
-            paused(self.last_end.as_ref(), pause)
+        } else if self.stable_since.is_some_and(|since| now < since + self.history.pause()) {
+            paused(self.last_end.as_ref(), &self.history)
         } else {
             return self.unanswered_since.map(|_| Hold::Quiet);
         };
@@ -489,14 +490,14 @@ fn reworded(limit: &StoreError, cause: &str) -> Fault {
     store_fault(limit).because(cause).edit(|it| cause.clone_into(&mut it.cause))
 }
 
-fn paused(last_end: Option<&CloseReason>, pause: Duration) -> Fault {
+fn paused(last_end: Option<&CloseReason>, history: &History) -> Fault {
     let why = match last_end {
         Some(CloseReason::Lost(fault) | CloseReason::Unreachable(fault)) => &fault.redacted().reason,
-        _ => "the route has restarted, or could not finish them",
+        _ => "the route has restarted, or could not finish its messages",
     };
-    let cause = "the same messages keep going back to the broker";
-    let seconds = pause.as_secs();
+    let cause = if history.returns.saturating_sub(history.unverified) > 1 { RETURNS } else { INTERRUPTIONS };
+    let seconds = history.pause().as_secs();
     Fault::new(FaultKind::Other, cause, "check for lost connections and restarts; the route resumes by itself")
         .because(format!("{cause} ({why}); the route resumes once its connection has lasted for {seconds} s"))
-        .edit(|it| it.effect = Some("the route pauses before they reach a delivery limit".to_owned()))
+        .edit(|it| it.effect = Some("the route pauses before messages reach a delivery limit".to_owned()))
 }

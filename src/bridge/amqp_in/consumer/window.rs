@@ -60,13 +60,8 @@ impl Window {
         }
     }
 
-    /// Gives up the window once nothing is open, unless the `held` deliveries or later ones need it.
-    pub(super) fn shrink(&mut self, held: usize) {
-        self.is_shrinking |= self.prefetch > self.limits.base && held < self.limits.base.into();
-    }
-
-    pub(super) fn wants_to_shrink(&mut self, now: Moment) -> bool {
-        self.is_shrinking |= self.deadline().is_some_and(|at| at <= now);
+    pub(super) fn wants_to_shrink(&mut self, at_once: bool, now: Moment) -> bool {
+        self.is_shrinking |= self.deadline().is_some_and(|at| at_once || at <= now);
         self.is_shrinking
     }
 

@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::timeout;
 
 use super::burst::{Burst, StoreCompletion};
 use super::preparation::Packet;
@@ -194,7 +195,7 @@ impl<'a> Channel<'a> {
         let may_ask = !consumer.is_draining() && !matches!(gate.hold(), Some(Hold::Quiet | Hold::OtherRoute));
         if may_ask && watch.begin_question(now) {
             let config = &task.route.config;
-            consumer.sharing().into_iter().for_each(|sharing| sharing.roster.on_query(now));
+            consumer.on_question(now);
             let as_standby = || task.connector.queue_counts(&config.name, &config.from.queue);
             answers.push(inlet.as_ref().map_or_else(as_standby, |it| it.queue_counts()).map(Answer::Counts).boxed());
         }
@@ -367,18 +368,16 @@ impl<'a> Channel<'a> {
         let route = &self.task.route;
         let now = self.task.services.clock.now();
         self.run.gate.on_counts(counts);
+        self.consumer.on_counts(counts.filter(|_| self.inlet.is_some()));
         // A standby whose roster gets no counts never claims the queue.
         let may_consume = self.run.gate.hold().is_none();
         if let Some(sharing) = self.consumer.sharing().filter(|_| may_consume) {
             sharing.roster.on_counts(counts, self.task.dead_consumer_timeout(), now);
         }
         self.watch.end_question();
-        let counts @ QueueCounts { ready, consumers } = counts?;
+        let QueueCounts { ready, consumers } = counts?;
         // The length of the queue says nothing about a consumer that has deliveries.
-        let is_idle = self.task.deliveries.with(|tracker, _| {
-            self.consumer.on_counts(counts, tracker);
-            self.consumer.is_idle(tracker)
-        });
+        let is_idle = self.task.deliveries.with(|tracker, _| self.consumer.is_idle(tracker));
         self.watch.on_answer(if is_idle && may_consume { ready } else { 0 }, &route.counters.wait, now);
         if !route.needs_queue_alone() || self.consumer.is_draining() {
             return None;
@@ -458,7 +457,11 @@ impl<'a> Channel<'a> {
         self.run.takeover = session.filter(|_| self.run.gate.takeover().is_some()).inspect(|it| it.set_paused(true));
         let is_closed = self.close().await && !is_lost;
         if let Some((link, sharing)) = self.link.take().zip(self.consumer.sharing()) {
-            link.close(sharing.farewell(is_resized && is_closed)).await;
+            // A burst can have come just before the close, and the next consumer must take all that have gone back.
+            let config = &task.route.config;
+            let count = || timeout(CLOSE_TIMEOUT, task.connector.unconsumed(&config.name, &config.from.queue));
+            let fits = is_resized && is_closed && count().await.is_ok_and(|it| it <= Some(config.from.prefetch.into()));
+            link.close(sharing.farewell(fits)).await;
             let mut view = task.route.sharing.view();
             (view.bridges, view.conflicts, view.takeover) = (Vec::new(), Vec::new(), sharing.waiting_takeover());
         }
@@ -474,7 +477,7 @@ impl<'a> Channel<'a> {
         let Some(inlet) = self.inlet.take() else { return false };
         let clock = self.task.services.clock;
         let prompt_until = clock.now() + PROMPT_CLOSE;
-        tokio::time::timeout(CLOSE_TIMEOUT, inlet.close()).await.is_ok() && clock.now() < prompt_until
+        timeout(CLOSE_TIMEOUT, inlet.close()).await.is_ok() && clock.now() < prompt_until
     }
 }
 

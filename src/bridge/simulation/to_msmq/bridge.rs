@@ -167,9 +167,9 @@ impl Bridge {
         intakes.any(|intake| world.broker.unsettled(intake.channel()).next().is_some())
     }
 
-    /// Whether the gate of a route is shut, with a fault whose cause contains these words.
-    pub(super) fn reports(&self, queue: usize, cause: &str) -> bool {
-        self.process.as_ref().is_some_and(|process| process.consumers[queue].reports(cause))
+    /// Whether the gate of a route is shut, with a fault whose reason contains these words.
+    pub(super) fn reports(&self, queue: usize, words: &str) -> bool {
+        self.process.as_ref().is_some_and(|process| process.consumers[queue].reports(words))
     }
 
     pub(super) fn consumes(&self, queue: usize, world: &World) -> bool {

@@ -116,8 +116,8 @@ impl Intake {
         self.consumer.is_none()
     }
 
-    pub(super) fn reports(&self, cause: &str) -> bool {
-        matches!(self.gate.gate.hold(), Some(Hold::Fault(fault)) if fault.redacted().cause.contains(cause))
+    pub(super) fn reports(&self, words: &str) -> bool {
+        matches!(self.gate.gate.hold(), Some(Hold::Fault(fault)) if fault.redacted().reason.contains(words))
     }
 
     /// Ends the connection to the broker.
@@ -285,17 +285,17 @@ impl Intake {
             return;
         }
         self.asks_at = now + Duration::from_secs(1);
+        consumer.on_question(now);
         if let Some(channel) = self.channel {
             // The answer comes through the channel, behind its deliveries.
             if io.world.broker.works(channel) && !io.world.broker.is_sending(queue) {
-                consumer.on_counts(io.world.broker.counts(queue), io.tracker);
+                consumer.on_counts(Some(io.world.broker.counts(queue)));
             }
             return;
         }
         let Some(sharing) = consumer.sharing().filter(|_| io.world.scenario.takes_turns) else {
             return self.subscribe(consumer, io);
         };
-        sharing.roster.on_query(now);
         sharing.roster.on_counts(Some(io.world.broker.counts(queue)), Duration::from_mins(1), now);
     }
 
@@ -334,7 +334,8 @@ impl Intake {
         self.unfinished = session.filter(|_| self.gate.gate.takeover().is_some());
         self.close(io.world);
         if let Some(sharing) = consumer.sharing() {
-            io.world.streams[self.queue.0 as usize].append(0, sharing.farewell(is_resized));
+            let fits = io.world.broker.counts(self.queue.0 as usize).ready <= BASE_PREFETCH.into();
+            io.world.streams[self.queue.0 as usize].append(0, sharing.farewell(is_resized && fits));
         }
     }
 

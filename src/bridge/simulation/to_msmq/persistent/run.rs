@@ -204,7 +204,7 @@ impl Run {
             let now = self.world.now;
             let may_pause = !reloads && self.has_failed || self.world.audit.timeouts > timeouts;
             for (queue, count, since) in &mut waiting {
-                let is_pausing = may_pause && self.bridges.iter().any(|it| it.reports(*queue, "going back"));
+                let is_pausing = may_pause && self.bridges.iter().any(|it| it.reports(*queue, "has lasted"));
                 let waits_for_link = self.world.scenario.link_speed < 0.5 && self.world.broker.is_sending(*queue);
                 let before = std::mem::replace(count, finished(&self.world, *queue));
                 if *count > before || is_pausing || waits_for_link {
@@ -260,14 +260,14 @@ impl Run {
             return;
         }
         for (queue, index) in (0..QUEUES).flat_map(|queue| [(queue, 0), (queue, 1)]) {
-            if self.bridges[index].consumes(queue, &self.world) {
-                continue;
-            }
-            let other_consumes = self.bridges[1 - index].consumes(queue, &self.world);
+            let is_consuming = self.bridges[index].consumes(queue, &self.world);
+            let other = &self.bridges[1 - index];
+            let other_sends =
+                other.consumes(queue, &self.world) || !is_consuming && other.disk.bodies(queue).next().is_some();
             let World { audit, broker, .. } = &mut self.world;
             for body in self.bridges[index].disk.bodies(queue) {
-                audit.exposed[queue].extend(other_consumes.then_some((body, "second-bridge")));
-                audit.in_doubt[queue].extend(broker.has(queue, body).then_some(body));
+                audit.exposed[queue].extend(other_sends.then_some((body, "second-bridge")));
+                audit.in_doubt[queue].extend((!is_consuming && broker.has(queue, body)).then_some(body));
             }
         }
     }
