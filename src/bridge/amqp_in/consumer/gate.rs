@@ -38,8 +38,8 @@ use crate::store::{QueueId, StoreError};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A nearly full queue takes what fits if its room has not grown for this long: a reader may leave messages unread forever.
 const MAX_ROOM_WAIT: Duration = Duration::from_mins(30);
-/// A lack of space is over when all messages have fitted for this long.
-const SHORTAGE_MEMORY: Duration = Duration::from_mins(1);
+/// A lack of space is over when all messages have fitted for this long, and returns are when no message has come.
+const MEMORY: Duration = Duration::from_mins(1);
 const RETURNS: &str = "the same messages keep going back to the broker";
 const INTERRUPTIONS: &str = "the route keeps being interrupted before a message arrives";
 const TOO_LARGE: &str = "a message was larger than the room that the bridge has left";
@@ -123,7 +123,7 @@ pub(crate) struct Gate {
     stable_since: Option<Moment>,
     /// Since when it waits for the destination to acknowledge what was sent.
     unanswered_since: Option<Moment>,
-    /// The room at the last inspection, and when it has last grown or a message has last failed to fit.
+    /// The room at the last inspection, and when it has last grown, a message has failed to fit, or a channel has begun.
     free: u64,
     short_at: Moment,
     /// How many channels in a row have ended for lack of space.
@@ -410,7 +410,7 @@ impl Gate {
         now: Moment,
     ) -> bool {
         // Until the subscription, the history of `take` may not be written yet, and would overwrite a later one.
-        let Some((_, prefetch)) = self.taken.filter(|_| consumer.tally.quota.is_some()) else { return false };
+        let Some((before, prefetch)) = self.taken.filter(|_| consumer.tally.quota.is_some()) else { return false };
         let has_redeliveries = consumer.is_draining() || consumer.may_have_redeliveries(tracker);
         let tally = &mut consumer.tally;
         if !has_redeliveries {
@@ -419,11 +419,12 @@ impl Gate {
         // The history knows more while a redelivery with a higher count may still be in transit.
         if tally.deliveries > 0 || !has_redeliveries {
             let is_partial = has_redeliveries && tally.expects_redelivery && tally.deliveries < prefetch.count.into();
-            let remembered = if is_partial { self.history.returns } else { 0 };
+            // Without a delivery, another consumer may hold the messages, and return them again.
+            let may_be_held = tally.deliveries == 0 && now < self.short_at + MEMORY;
+            let remembered = if is_partial { self.history.returns } else { before.returns * u32::from(may_be_held) };
             self.history.returns = tally.highest_returns.saturating_add(1).max(remembered);
             self.history.unverified = 0;
         }
-        // Without a delivery, another consumer may have the messages, and return them again.
         if tally.deliveries > 0 {
             self.history.has_paused &= has_redeliveries;
             self.history.may_have_lost &= tally.highest_returns <= DELIVERY_LIMIT;
@@ -441,7 +442,7 @@ impl Gate {
         }
         // Silence does not prove that the returned messages are done, and a new channel could change their order.
         let may_reorder = has_redeliveries || prefetch.is_lowered && tally.expects_redelivery;
-        if may_reorder || consumer.overflow.is_some() || now < self.short_at + SHORTAGE_MEMORY {
+        if may_reorder || consumer.overflow.is_some() || now < self.short_at + MEMORY {
             return false;
         }
         self.history.shortage = None;
