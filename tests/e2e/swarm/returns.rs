@@ -72,6 +72,8 @@ fn each_repair_of_a_full_quota_lets_the_route_resume() {
         [(SAFE, "reload"), (SAFE, "restart"), (SAFE, "purge"), (Settings::SHARED, "reload"), (Settings::SHARED, "read")]
     {
         check(&case(1, Settings { quota_mib: Some(2), ..settings }, (0, 0), 1), |world| {
+            // An earlier reload is no repair, and must cost no return.
+            world.command(0, &["reload"]).unwrap();
             assert!(fill_quota(world, vec![(20_000, Kind::Ordinary); MESSAGES]) >= 5);
             assert_eq!(world.only_problem()["cause"], "the outgoing queue is full");
             let route = world.hosts[0].read(ROUTE_FILE);

@@ -348,7 +348,6 @@ impl Gate {
         let prefetch = Prefetch { count, is_lowered: count < full, may_grow: unconsumed.is_some() };
         self.history.on_take(self.is_queue_empty());
         self.counts = None;
-        (self.may_have_changed, self.has_reloaded) = (false, false);
         self.saved = self.history;
         self.taken = Some((before, prefetch));
         self.hold = None;
@@ -470,6 +469,7 @@ impl Gate {
             return;
         }
         self.history.on_return();
+        (self.may_have_changed, self.has_reloaded) = (false, false);
         self.overflows = if end.is_lack_of_space() { self.overflows.saturating_add(1) } else { 0 };
         self.takeover =
             consumer.sharing().and_then(|it| it.waiting_takeover()).filter(|_| self.history.has_many_returns());
