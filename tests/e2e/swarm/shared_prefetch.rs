@@ -118,8 +118,9 @@ fn a_window_of_version_0_6_is_taken_over_at_once_and_then_given_up() {
         // Each version takes over, from a window that the ledger names as 2,048 again.
         for standby in [2, 0, 1] {
             let active = world.busy_host();
-            let idle: Vec<_> = (0..3).filter(|host| ![active, standby].contains(host)).collect();
-            idle.iter().for_each(|host| _ = world.stop(*host));
+            for idle in (0..3).filter(|host| ![active, standby].contains(host)) {
+                world.stop(idle);
+            }
             let finished = world.arrived();
             world.windows.state().order_acks = OrderAckMode::Withheld;
             world.send_small(PREFETCH + 10);
