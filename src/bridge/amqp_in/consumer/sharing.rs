@@ -195,9 +195,10 @@ impl Sharing {
     }
 
     /// Whether the bridge has to leave a time stamp that it has taken since, to make way in another ledger. Two bridges can
-    /// do that at once and take the same one, so only that with the higher GUID leaves it.
+    /// do that at once and take the same one, so a standby leaves it only if it has the higher GUID.
     pub(crate) fn must_leave(&self, stamp: u32) -> bool {
-        self.ledger.first_user_of(stamp).is_some_and(|bridge| bridge < self.hello.bridge)
+        let own = self.hello.bridge;
+        self.ledger.first_user_of(stamp).is_some_and(|first| first < own || first > own && self.phase != Phase::Standby)
     }
 
     /// Begins the work for a channel.
