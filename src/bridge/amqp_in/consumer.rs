@@ -289,7 +289,7 @@ impl<P> Consumer<P> {
             end: None,
             has_discarded: false,
             is_closed: false,
-            tally: Tally::new(tracker.finished(options.channel.source)),
+            tally: Tally { finished_before: tracker.finished(options.channel.source), ..Tally::default() },
         }
     }
 

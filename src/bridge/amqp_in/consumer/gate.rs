@@ -130,8 +130,9 @@ pub(crate) struct Gate {
     overflows: u32,
     /// The broker's last answer since the last channel.
     counts: Option<QueueCounts>,
-    /// Since the last channel: whether the process has started or the broker's queue has become shorter, and a reload.
+    /// Whether the process has started, or the broker's queue has become shorter, since the last channel.
     may_have_changed: bool,
+    /// Whether there was a reload since the last channel began to drain.
     has_reloaded: bool,
 }
 
@@ -410,6 +411,7 @@ impl Gate {
     ) -> bool {
         // Until the subscription, the history of `take` may not be written yet, and would overwrite a later one.
         let Some((before, prefetch)) = self.taken.filter(|_| consumer.tally.quota.is_some()) else { return false };
+        self.has_reloaded &= consumer.is_draining();
         let has_redeliveries = consumer.is_draining() || consumer.may_have_redeliveries(tracker);
         let tally = &mut consumer.tally;
         if !has_redeliveries {
@@ -469,7 +471,7 @@ impl Gate {
             return;
         }
         self.history.on_return();
-        (self.may_have_changed, self.has_reloaded) = (false, false);
+        self.may_have_changed = false;
         self.overflows = if end.is_lack_of_space() { self.overflows.saturating_add(1) } else { 0 };
         self.takeover =
             consumer.sharing().and_then(|it| it.waiting_takeover()).filter(|_| self.history.has_many_returns());

@@ -14,7 +14,7 @@ use crate::telemetry::wait::Awaited;
 pub(super) struct Tally {
     pub(super) deliveries: u64,
     /// [`DeliveryTracker::finished`] at the start of the channel.
-    finished_before: u64,
+    pub(super) finished_before: u64,
     /// When the last delivery came.
     pub(super) last_at: Moment,
     /// A broker delivers returned messages first, so more of them can be in transit until another message has come.
@@ -29,10 +29,6 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    pub(super) fn new(finished_before: u64) -> Self {
-        Self { finished_before, ..Self::default() }
-    }
-
     pub(super) const fn on_subscribed(&mut self, quota: u64) {
         self.quota = Some(quota);
         self.expects_redelivery = true;

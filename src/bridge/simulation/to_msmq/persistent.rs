@@ -13,7 +13,7 @@ use super::{BASE_PREFETCH, Duplicates, Fault, Flaws, MESSAGES, ONE_BRIDGE, Scena
 
 const SEEDS: u64 = 200;
 /// Each of these has found a fault, so they always run. A change of the draws has to find them again.
-const REGRESSIONS: [u64; 16] = [
+const REGRESSIONS: [u64; 17] = [
     56, 62, // a raised quota went unused
     534, 2286, // a shared route's raised prefetch outlasted the consumer timeout
     215, 412, 1952,    // the history of a subscription overwrote a newer one
@@ -26,6 +26,7 @@ const REGRESSIONS: [u64; 16] = [
     301_011, // the prefetch shrank while a backlog was in transit
     401_674, // the route forgot its returns while another program held the messages
     503_755, // a bridge recorded messages under the time stamp of another
+    600_300, // a reload was forgotten if it came while the channel drained
 ];
 /// The most seconds that Windows takes for a message while it reads.
 const SLOWEST_READ: u64 = 8;
