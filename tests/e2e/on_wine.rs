@@ -51,9 +51,10 @@ impl CryptoApi {
     /// Returns the results, or the failed function with its code.
     fn call<const N: usize>(&mut self, command: &str, arguments: &[&[u8]]) -> Result<[Bytes; N], String> {
         let words = arguments.iter().map(|bytes| if bytes.is_empty() { "-".to_owned() } else { hex::encode(bytes) });
-        writeln!(self.child.stdin.as_ref().unwrap(), "{command} {}", words.collect::<Vec<_>>().join(" ")).unwrap();
+        let sent = writeln!(self.child.stdin.as_ref().unwrap(), "{command} {}", words.collect::<Vec<_>>().join(" "));
         let mut line = String::new();
         self.answers.read_line(&mut line).unwrap();
+        assert!(sent.is_ok() && !line.is_empty(), "Wine has ended with {:?}", self.child.try_wait());
         let results = line.trim().strip_prefix("ok").ok_or_else(|| line.trim().to_owned())?.split_whitespace();
         Ok(results.map(|word| hex::decode(word.trim_matches('-'))).collect::<Vec<_>>().try_into().unwrap())
     }

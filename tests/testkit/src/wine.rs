@@ -41,7 +41,11 @@ impl Wine {
 
     fn in_prefix(&self, program: &str) -> Command {
         let mut command = Command::new(program);
-        command.env("WINEPREFIX", self.0.path().join("prefix")).env("WINEDEBUG", "-all").env_remove("DISPLAY");
+        command.env("WINEPREFIX", self.0.path().join("prefix")).env_remove("DISPLAY");
+        command.env("WINEDEBUG", "-all,err+virtual");
+        // Debian's Wine has no preloader, so the kernel may place its heap at an address that Windows programs need, and
+        // the process then ends at once. With this threshold, glibc maps all memory elsewhere and creates no heap.
+        command.env("MALLOC_MMAP_THRESHOLD_", "0");
         // Otherwise a new prefix tries to download Mono and Gecko, and writes menu entries into the home directory.
         command.env("WINEDLLOVERRIDES", "mscoree,mshtml,winemenubuilder.exe=");
         command
