@@ -58,6 +58,7 @@ mod target;
 mod topology;
 mod uri_source;
 mod values;
+pub(crate) mod wcf_address;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

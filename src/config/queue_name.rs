@@ -8,6 +8,7 @@ use super::problem::{Escaped, Quoted, breaks_lines, with_backslash};
 use super::process::QueueManagerConfig;
 use super::queue_name_error::{Misspelling, QueueNameError};
 use super::raw::{Located, Section};
+use super::wcf_address;
 
 /// Parses the name of a queue that this machine receives for. If `machine` is `None`, any machine name is accepted.
 ///
@@ -162,10 +163,8 @@ fn framework_meant(text: &str) -> Option<(&'static str, String)> {
         // Before a format name the prefix is accepted.
         return (!rest.contains('=')).then(|| ("System.Messaging or WCF", rest.to_owned()));
     }
-    if let Some(path) = after(text, "net.msmq://") {
-        let (machine, queue) = path.split_once('/')?;
-        let queue = after(queue, "private/").map_or_else(|| queue.to_owned(), |name| format!("private$\\{name}"));
-        return (!queue.is_empty()).then(|| ("WCF", format!("DIRECT=OS:{machine}\\{queue}")));
+    if let Some(name) = wcf_address::to_format_name(text) {
+        return Some(("WCF", name));
     }
     if let Some(path) = after(text, "msmq://") {
         let (machine, queue) = path.split('?').next()?.split_once('/')?;
@@ -180,7 +179,7 @@ fn endpoint_meant(text: &str) -> Option<String> {
     (!queue.is_empty() && !machine.is_empty()).then(|| format!("DIRECT=OS:{machine}\\private$\\{queue}"))
 }
 
-fn after<'a>(text: &'a str, start: &str) -> Option<&'a str> {
+pub(super) fn after<'a>(text: &'a str, start: &str) -> Option<&'a str> {
     text.get(..start.len()).filter(|begin| begin.eq_ignore_ascii_case(start)).and(text.get(start.len()..))
 }
 

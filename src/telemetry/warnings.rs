@@ -56,6 +56,8 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("bodies_slowed", Loss::Nothing,
         "give the sender at this address the bridge's current public key (mqbridge id) and replay its failed \
          messages, or block the address if you do not know it"),
+    ("body_incomplete", Loss::Nothing,
+        "correct the publisher as the field \"reason\" says, and publish the message again if the reader needs the value"),
     ("body_not_restored", Loss::Nothing, IN_SENTENCE),
     ("body_unread", Loss::Nothing, "correct the body in the sending program, or change to.body in the route"),
     ("body_unwritten", Loss::Nothing, "correct the body in the publisher, or change to.body in the route"),

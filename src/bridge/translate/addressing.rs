@@ -1,5 +1,7 @@
 //! Finds the MSMQ destination and response queue of a delivery.
 
+use std::borrow::Cow;
+
 use connector_api::{Address, IncomingMessage};
 
 use super::ids::{is_signed, message_id};
@@ -8,7 +10,7 @@ use super::{ReplyQueueLookup, Unsendable};
 use crate::bridge::routes::replies::OwnQueues;
 use crate::config::queue_name::check_destination;
 use crate::config::reply_to::{find_target, queue_name};
-use crate::config::{Destination, Protection, ReturnRoute, check_sendable};
+use crate::config::{Destination, Protection, ReturnRoute, check_sendable, wcf_address};
 use crate::mqqb::wire::{FormatName, FormatNameError};
 
 const RESPONSE_QUEUE: &str = "msmq-response-queue";
@@ -21,10 +23,14 @@ pub(super) fn destination(incoming: &IncomingMessage, route: &ReturnRoute) -> Re
     if let Destination::Fixed(name) = &route.to.queue {
         return Ok(name.clone());
     }
-    let from_header = text(&incoming.headers, RESPONSE_QUEUE);
+    let mut candidates = [incoming.reply_to.as_deref(), text(&incoming.headers, RESPONSE_QUEUE)];
+    // The header is more exact than WCF's address, in which a client often calls its own machine `localhost`.
+    if candidates[0].and_then(wcf_address::to_format_name).is_some() {
+        candidates.reverse();
+    }
     let mut why = String::new();
-    for given in [incoming.reply_to.as_deref(), from_header].into_iter().flatten() {
-        check_destination(&queue_name(given)).map_err(Unsendable::Destination)?;
+    for given in candidates.into_iter().flatten() {
+        check_destination(&in_msmq(given)).map_err(Unsendable::Destination)?;
         match format_name(given) {
             Ok(name) => {
                 check_sendable(&name).map_err(Unsendable::Destination)?;
@@ -47,7 +53,7 @@ pub(super) fn check_no_lists(incoming: &IncomingMessage, route: &ReturnRoute) ->
         ("reply-to", incoming.reply_to.as_deref().filter(|_| !has_response)),
         (ADMIN_QUEUE, text(&incoming.headers, ADMIN_QUEUE).filter(|_| passes_admin_queue(route))),
     ];
-    match used.into_iter().find(|(_, given)| given.is_some_and(|given| FormatName::is_list(&queue_name(given)))) {
+    match used.into_iter().find(|(_, given)| given.is_some_and(|given| FormatName::is_list(&in_msmq(given)))) {
         Some((name, _)) => Err(Unsendable::Header {
             name,
             what: "a list, because a comma separates format names; the publisher must name one queue",
@@ -115,7 +121,12 @@ pub(in crate::bridge) fn without_copied_response_queue(
 }
 
 fn format_name(text: &str) -> Result<FormatName, FormatNameError> {
-    queue_name(text).parse()
+    in_msmq(text).parse()
+}
+
+/// Returns the name of a queue as MSMQ writes it.
+fn in_msmq(text: &str) -> Cow<'_, str> {
+    wcf_address::to_format_name(text).map_or_else(|| queue_name(text), Cow::Owned)
 }
 
 /// Where the sender of a delivery expects a reply.

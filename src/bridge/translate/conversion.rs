@@ -11,6 +11,8 @@ use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::BodyReading;
 use crate::mqqb::wire::MAX_PACKET_SIZE;
 
+const JSON: &str = "application/json";
+
 /// Up to this size a conversion takes about as long as handing it to another thread.
 const INLINE_BYTES: usize = 8 * 1024;
 
@@ -30,6 +32,9 @@ pub(in crate::bridge) enum ConversionError {
     Decode(#[from] BodyDecodeError),
     #[error(transparent)]
     Schema(#[from] SchemaMismatch),
+    /// The JSON has no value. The reason quotes only the schema.
+    #[error("{0}")]
+    Empty(String),
     #[error("{0}; {CODE_PAGE_REMEDY}")]
     CodePage(BodyEncodeError),
     #[error("the conversion was aborted")]
@@ -42,7 +47,7 @@ impl ConversionError {
         use BodyDecodeError::{Excessive, Malformed, Unsupported};
         let general = match self {
             _ if !is_secret => None,
-            Self::TooLarge(_) | Self::Aborted => None,
+            Self::TooLarge(_) | Self::Empty(_) | Self::Aborted => None,
             Self::Schema(mismatch) => return mismatch.redacted().to_owned(),
             Self::CodePage(_) => return format!("it has a character that the code page lacks; {CODE_PAGE_REMEDY}"),
             Self::Encode(error) => {
@@ -89,10 +94,10 @@ pub(in crate::bridge) struct BodySource {
 }
 
 impl ConversionResult {
-    /// Returns the result for a body of `class`.
-    pub(super) fn of_class(body: Bytes, class: String) -> Self {
+    /// Returns the result for an invented body of `class`.
+    pub(super) fn example(class: String) -> Self {
         let source = BodySource { class: Some(class), ..BodySource::default() };
-        Self::Done { body, content_type: "application/json", form: BodyFormat::Xml, source }
+        Self::Done { body: "{}".into(), content_type: JSON, form: BodyFormat::Xml, source }
     }
 
     /// Returns the value of `{body_class}`, which is empty unless a schema has converted the body.
@@ -130,7 +135,8 @@ impl ConversionResult {
     ) -> Result<Self, ConversionError> {
         if let Some(schema) = &reading.schema {
             let converted = schema.to_json(body, body_type, reading.options.code_page)?;
-            return Ok(Self::of_class(converted.body.into(), converted.class));
+            let source = BodySource { soap_action: converted.soap_action, text: None, class: Some(converted.class) };
+            return Ok(Self::Done { body: converted.body.into(), content_type: JSON, form: converted.form, source });
         }
         let message = msmq_bodies::read_with(body, body_type, wanted, &reading.options)?;
         let source = BodySource { soap_action: message.soap_action, text: message.original, class: None };

@@ -112,7 +112,7 @@ pub(in crate::bridge) fn example_to_amqp(
     let Some(class) = route.body_reading().schema.as_ref().and_then(|schema| schema.classes().next()) else {
         return to_amqp(message, route, now, false, found);
     };
-    let conversion = ConversionResult::of_class("{}".into(), class.to_owned());
+    let conversion = ConversionResult::example(class.to_owned());
     let stay = QueueTime { since: now, waited: Duration::ZERO };
     forwarded(message, route, stay, false, found, &conversion, &mut DestinationText::default())
 }

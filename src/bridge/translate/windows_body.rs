@@ -9,7 +9,6 @@ use msmq_bodies::{
     BodyEncodeError, BodyFormat, Charset, CharsetError, CodePage, OriginalText, Schema, WriteFormat, WriteOptions,
     transcode,
 };
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::addressing::destination;
 use super::body_type::{BODY_FORM, BODY_ORIGINAL, BODY_TYPE, BSTR, LPSTR, LPWSTR, SOAP_ACTION, body_type};
@@ -19,11 +18,8 @@ use super::signed_headers::text;
 use super::to_msmq::header_values::integer;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::cpu_pool::CpuPool;
-use crate::config::{CONVERTED_BODY_REMEDY, Protection, ReturnRoute};
-use crate::mqqb::wire::{FormatName, MAX_PACKET_SIZE, QueuePath};
-
-const RESERVED_IN_PATH: &AsciiSet =
-    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/').remove(b'$').remove(b'@');
+use crate::config::{BodyPolicy, CONVERTED_BODY_REMEDY, Protection, ReturnRoute, wcf_address};
+use crate::mqqb::wire::MAX_PACKET_SIZE;
 
 /// The header in which a converted delivery has the value of `{body_class}`. It is not sent.
 pub(super) const FOUND_CLASS: &str = "msmq-body-class";
@@ -39,11 +35,18 @@ pub(in crate::bridge) async fn for_windows(
 ) -> Result<Option<IncomingMessage>, ConversionError> {
     let config = &route.config;
     let settings = route.body_writing();
-    if let Some(schema) = &settings.schema {
-        return write_by_schema(incoming, schema.clone(), cpu_pool).await.map(Some);
-    }
-    if let Some(options) = settings.options(&config.to) {
-        return write(incoming, config, options, cpu_pool).await.map(Some);
+    if let Some(mut options) = settings.options(&config.to) {
+        if let WriteFormat::Wcf(call) = &mut options.format {
+            // Without a destination the message fails anyway, and the cause is not its body.
+            let Ok(queue) = destination(incoming, config) else { return Ok(None) };
+            // The route's action wins, because a forwarded message still has the header of its first call.
+            call.action = call.action.take().or_else(|| text(&incoming.headers, SOAP_ACTION).map(str::to_owned));
+            call.address = call.address.take().or_else(|| wcf_address::of_queue(&queue));
+        }
+        return match &settings.schema {
+            Some(schema) => write_by_schema(incoming, route, schema.clone(), options.format, cpu_pool).await.map(Some),
+            None => write(incoming, options, cpu_pool).await.map(Some),
+        };
     }
     if let Some(original) = original_text(incoming, route)
         && let Some(restored) = restore(incoming, original, cpu_pool).await?
@@ -121,15 +124,31 @@ fn charset_of(incoming: &IncomingMessage) -> Result<Option<Charset>, CharsetErro
 
 async fn write_by_schema(
     incoming: &IncomingMessage,
+    route: &ReturnEntry,
     schema: Schema,
+    format: WriteFormat,
     cpu_pool: &CpuPool,
 ) -> Result<IncomingMessage, ConversionError> {
     let body = limited(incoming)?;
     let charset = charset_of(incoming).map_err(BodyEncodeError::from)?;
     let in_headers = CLASS_HEADERS.iter().filter_map(|name| text(&incoming.headers, name));
     let names: Vec<_> = in_headers.chain(incoming.kind.as_deref()).map(str::to_owned).collect();
-    let written = by_size(body.len(), cpu_pool, move || schema.to_xml(&body, charset, &names)).await??;
-    let mut converted = with_body(incoming, written.body, 0, "application/xml".to_owned(), None);
+    let written = by_size(body.len(), cpu_pool, move || match &format {
+        WriteFormat::Wcf(call) => schema.to_wcf(&body, charset, &names, call),
+        _ => schema.to_xml(&body, charset, &names),
+    });
+    let written = written.await??;
+    if let Some(reason) = written.warning {
+        if written.is_empty && route.body_writing().policy(&route.config.to) == BodyPolicy::SetAside {
+            return Err(ConversionError::Empty(reason));
+        }
+        tracing::warn!(
+            event = "body_incomplete", route = %route.config.name, foreign_id = incoming.message_id.as_deref(), reason,
+            "a body is sent without a value that its publisher has probably meant to give"
+        );
+    }
+    let content_type = if written.form == BodyFormat::Wcf { "application/octet-stream" } else { "application/xml" };
+    let mut converted = with_body(incoming, written.body, 0, content_type.to_owned(), None);
     converted.headers.set(FOUND_CLASS, Value::Text(written.class));
     Ok(converted)
 }
@@ -159,35 +178,13 @@ async fn restore(
 
 async fn write(
     incoming: &IncomingMessage,
-    route: &ReturnRoute,
     mut options: WriteOptions,
     cpu_pool: &CpuPool,
 ) -> Result<IncomingMessage, ConversionError> {
     let (body, declared) = (limited(incoming)?, incoming.content_type.clone().unwrap_or_default());
     options.content_encoding.clone_from(&incoming.content_encoding);
-    if let WriteFormat::Wcf(call) = &mut options.format {
-        // The route's action wins, because a forwarded message still has the header of its first call.
-        call.action = call.action.take().or_else(|| text(&incoming.headers, SOAP_ACTION).map(str::to_owned));
-        call.address = call.address.take().or_else(|| wcf_address(&destination(incoming, route).ok()?));
-    }
     let written = by_size(body.len(), cpu_pool, move || msmq_bodies::write_with(&body, &declared, &options)).await??;
     Ok(with_body(incoming, written.body, written.body_type, written.content_type.to_owned(), None))
-}
-
-/// Returns the address of a WCF service that reads this queue.
-fn wcf_address(queue: &FormatName) -> Option<String> {
-    let FormatName::Direct(direct) = queue else { return None };
-    let (private, name) = match &direct.queue {
-        QueuePath::Private { name, .. } => ("private/", name),
-        QueuePath::Public { name, .. } => ("", name),
-        QueuePath::System(_) => return None,
-    };
-    let (host, name) = (&direct.address, utf8_percent_encode(name, RESERVED_IN_PATH));
-    Some(if host.contains(':') {
-        format!("net.msmq://[{host}]/{private}{name}")
-    } else {
-        format!("net.msmq://{host}/{private}{name}")
-    })
 }
 
 /// The change of a text from its declared charset to the encoding that Windows assumes for its body type.

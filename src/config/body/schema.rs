@@ -1,4 +1,4 @@
-//! `to.schema`: reads a schema, with the files beside it that it may import.
+//! `to.schema`: reads a schema, with the files beside it that it may import or include.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,9 +19,7 @@ const MAX_FILES: usize = 1000;
 pub(super) fn read(to: &Section<'_>, has_form: bool, form: &str, replaced: &[&'static str]) -> Option<Schema> {
     let text = to.text("schema")?;
     require_form(to, "schema", has_form, form);
-    for key in replaced.iter().filter(|key| to.has(key)) {
-        to.key_error(key, "to.schema decides the structure of the body; remove this key".to_owned());
-    }
+    refuse_replaced(to, replaced);
     // The files are registered below, once it is known which belong to the schema.
     let path = to.checked_path("schema", &text, FileUse::OurOwn)?.value;
     let loaded = to.schemas().borrow_mut().entry(path.clone()).or_insert_with(|| load(&path)).clone();
@@ -33,12 +31,25 @@ pub(super) fn read(to: &Section<'_>, has_form: bool, form: &str, replaced: &[&'s
     Some(schema)
 }
 
+pub(super) fn refuse_replaced(section: &Section<'_>, keys: &[&'static str]) {
+    for key in keys.iter().filter(|key| section.has(key)) {
+        section.key_error(key, "to.schema decides the structure of the body; remove this key".to_owned());
+    }
+}
+
 /// Names the classes of a schema, for `mqbridge check`.
 pub(super) fn describe(schema: &Schema) -> String {
+    describe_with(schema, schema.classes())
+}
+
+pub(super) fn describe_operations(schema: &Schema) -> String {
+    describe_with(schema, schema.operations())
+}
+
+fn describe_with<'s>(schema: &Schema, mut names: impl Iterator<Item = &'s str>) -> String {
     const SHOWN: usize = 6;
-    let mut classes = schema.classes();
-    let shown: Vec<_> = classes.by_ref().take(SHOWN).collect();
-    let rest = match classes.count() {
+    let shown: Vec<_> = names.by_ref().take(SHOWN).collect();
+    let rest = match names.count() {
         0 => String::new(),
         count => format!(" and {count} more"),
     };

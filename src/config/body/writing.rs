@@ -24,6 +24,12 @@ const FORMS: [(&str, Option<Form>); 6] = [
     ("wcf", Some(Form::Wcf)),
 ];
 
+const NO_OPERATIONS: &str = "it has no operation of a service; export the service contract with svcutil, without \
+    /dconly, and name the file of its namespace, such as tempuri.org.xsd";
+
+const FOR_DATA_CONTRACTS: &str =
+    "; only DataContractSerializer reads that XML, so for XmlMessageFormatter export the schema with xsd.exe";
+
 /// The settings for bodies that [`MsmqTarget::body`] cannot hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BodyWriting {
@@ -48,7 +54,9 @@ impl BodyWriting {
         mode: SecurityMode,
     ) -> (Option<BodyConversion<TargetFormat>>, Self) {
         let BodyConversion { form, policy } = read(to, &FORMS, mode, to.has("code_page"));
-        let (lists, code_page, wcf) = (read_lists(to), read_code_page(to), read_wcf(&to.section("wcf")));
+        let lists = read_lists(to);
+        let code_page = read_code_page(to);
+        let wcf = read_wcf(&to.section("wcf"), to.has("schema"));
         let is_xml = matches!(form, Some(Form::Released(TargetFormat::Xml) | Form::Wcf));
         require_form(to, "lists", is_xml || lists.is_empty(), "\"xml\" or \"wcf\"");
         require_form(to, "wcf", form == Some(Form::Wcf), "\"wcf\"");
@@ -56,7 +64,10 @@ impl BodyWriting {
         if code_page.is_some() && mode == SecurityMode::Transparent {
             to.key_error("code_page", UNCHANGED.to_owned());
         }
-        let schema = schema::read(to, form == Some(Form::Released(TargetFormat::Xml)), "\"xml\"", &["lists"]);
+        let schema = schema::read(to, is_xml, "\"xml\" or \"wcf\"", &["lists"]);
+        if form == Some(Form::Wcf) && schema.as_ref().is_some_and(|schema| schema.operations().next().is_none()) {
+            to.key_error("schema", NO_OPERATIONS.to_owned());
+        }
         let (released, format) = match form {
             None => (None, None),
             Some(Form::Released(form)) => (Some(BodyConversion { form, policy }), None),
@@ -112,8 +123,13 @@ impl BodyWriting {
     pub(crate) fn describe(&self, target: &MsmqTarget) -> Option<String> {
         let form = match self.options(target).map(|options| options.format) {
             None => format!("text is encoded in {} (to.code_page)", self.code_page?),
+            Some(WriteFormat::Wcf(_)) if let Some(schema) = &self.schema => {
+                format!("JSON becomes a call of a WCF service by {} (to.body)", schema::describe_operations(schema))
+            }
             Some(_) if let Some(schema) = &self.schema => {
-                format!("JSON becomes XML by {} (to.body)", schema::describe(schema))
+                // The bridge never learns that the reader has thrown on XML for the other serializer.
+                let reader = if schema.has_data_contracts() { FOR_DATA_CONTRACTS } else { "" };
+                format!("JSON becomes XML by {} (to.body){reader}", schema::describe(schema))
             }
             Some(format) => format!("{} (to.body)", describe(&format)),
         };
@@ -139,7 +155,10 @@ const fn describe(format: &WriteFormat) -> &'static str {
     }
 }
 
-fn read_wcf(wcf: &Section<'_>) -> WcfOptions {
+fn read_wcf(wcf: &Section<'_>, has_schema: bool) -> WcfOptions {
+    if has_schema {
+        schema::refuse_replaced(wcf, &["service_namespace", "data_namespace", "member_namespaces", "keep_order"]);
+    }
     let text = |key| wcf.text(key).map(|text| text.value);
     let flag = |key| wcf.flag(key).is_some_and(|flag| flag.value);
     let mut options = WcfOptions::default();

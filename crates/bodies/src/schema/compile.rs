@@ -1,15 +1,17 @@
 //! Builds the model from the files of a schema, and refuses what Microsoft's tools do not write.
 
 mod classes;
+mod operations;
 
 use std::collections::HashMap;
 
 use roxmltree::Node;
 
 use super::InvalidSchema;
-use super::files::{File, resolve};
+use super::files::{File, Selected, resolve};
 use super::model::{Content, Element, Model, Name, Namespace, Root, Type, TypeId, XSD};
 use super::simple::{self, Enumeration, Simple};
+use super::temporal::Temporal;
 use crate::limits;
 use crate::xml::names::SERIALIZATION;
 
@@ -31,15 +33,15 @@ const FACETS: [&str; 11] = [
 /// The type `xs:anyType`.
 const ANY: TypeId = 0;
 
-pub(super) fn compile(files: &[&File]) -> Result<Model, InvalidSchema> {
+pub(super) fn compile(files: &[Selected]) -> Result<Model, InvalidSchema> {
     let mut compiler = Compiler::default();
     compiler.add_built_in_types();
     let mut roots = Vec::new();
-    let has_data_contracts = files.iter().any(|file| file.is_data_contract());
-    for file in files {
-        let is_data_contract = has_data_contracts && file.may_be_data_contract();
+    compiler.model.has_data_contracts = files.iter().any(|selected| selected.file.is_data_contract());
+    for &Selected { file, namespace } in files {
+        let is_data_contract = compiler.model.has_data_contracts && file.may_be_data_contract();
         compiler.model.files.push(file.name.to_owned());
-        let namespace = compiler.namespace(file.namespace());
+        let namespace = compiler.namespace(namespace);
         let schema = Source { file, node: file.root(), namespace, is_data_contract };
         compiler.declare_globals(schema, &mut roots)?;
     }
@@ -50,7 +52,8 @@ pub(super) fn compile(files: &[&File]) -> Result<Model, InvalidSchema> {
         compiler.define(id, 0)?;
         id += 1;
     }
-    match files.first() {
+    compiler.add_operations();
+    match files.first().map(|selected| selected.file) {
         Some(main) if compiler.model.roots.is_empty() => Err(main.invalid(
             main.root(),
             "the schema has no global xs:element, so no body can match it; name the file that has the message's class",
@@ -123,9 +126,9 @@ struct Compiler<'f> {
     model: Model,
     /// The types whose content is not compiled yet.
     pending: HashMap<TypeId, Source<'f>>,
-    /// The anonymous types, by their namespace and position, because an element can refer to the one that contains it.
-    anonymous: HashMap<(Namespace, usize), TypeId>,
-    /// The global elements and attributes, by their kind and name.
+    /// The anonymous types, by their file and position, because an element can refer to the one that contains it.
+    anonymous: HashMap<(Namespace, &'f str, usize), TypeId>,
+    /// The global elements, attributes and groups, by their kind and name.
     globals: HashMap<(&'f str, Name), Source<'f>>,
     built_in_count: usize,
     member_count: usize,
@@ -162,15 +165,19 @@ impl<'f> Compiler<'f> {
     }
 
     fn declare_globals(&mut self, schema: Source<'f>, roots: &mut Vec<Source<'f>>) -> Result<(), InvalidSchema> {
-        for global in schema.children().filter(|child| child.kind() != "import") {
+        for global in schema.children().filter(|child| !matches!(child.kind(), "import" | "include")) {
             let kind = global.kind();
-            if !matches!(kind, "complexType" | "simpleType" | "element" | "attribute") {
+            if !is_type(global) && !matches!(kind, "element" | "attribute" | "attributeGroup" | "group") {
                 return Err(global.unsupported());
             }
             let name = Name { namespace: schema.namespace, local: xml_name(global)? };
             let is_repeated = match kind {
-                "element" | "attribute" => self.globals.insert((kind, name), global).is_some(),
+                _ if !is_type(global) => self.globals.insert((kind, name), global).is_some(),
                 _ if self.model.named(name.namespace, &name.local).is_some() => true,
+                _ if let Some(simple) = unwritten_time(global) => {
+                    self.add_type(Some(name), Content::Simple(simple));
+                    false
+                }
                 _ => {
                     let id = self.add_type(Some(name), Content::Any);
                     self.pending.insert(id, global).is_some()
@@ -195,7 +202,7 @@ impl<'f> Compiler<'f> {
             let is_own = uses[element.type_id] == 1 && element.type_id >= self.built_in_count;
             let of_type = self.model.type_name(element.type_id).filter(|_| is_own);
             let class = of_type.unwrap_or(&element.name.local).to_owned();
-            self.model.roots.push(Root { element, class });
+            self.model.roots.push(Root { element, class, parameter: None });
         }
         Ok(())
     }
@@ -219,7 +226,10 @@ impl<'f> Compiler<'f> {
         let text = source.required(attribute)?;
         let undeclared = || source.invalid(format!("the prefix of {text:?} is not declared"));
         let (uri, local) = resolve(source.node, text).ok_or_else(undeclared)?;
-        Ok(Name { namespace: self.namespace(uri), local: local.to_owned() })
+        // The declarations of an included file without a namespace have moved to that of the including file.
+        let is_own = uri.is_empty() && source.file.namespace().is_empty();
+        let namespace = if is_own { source.namespace } else { self.namespace(uri) };
+        Ok(Name { namespace, local: local.to_owned() })
     }
 
     fn undefined(&self, source: Source, name: &Name) -> InvalidSchema {
@@ -238,7 +248,7 @@ impl<'f> Compiler<'f> {
                 .ok_or_else(|| self.undefined(source, &name));
         }
         let Some(inner) = source.children().next().filter(|it| is_type(*it)) else { return Ok(None) };
-        let key = (inner.namespace, inner.node.range().start);
+        let key = (inner.namespace, inner.file.name, inner.node.range().start);
         if !self.anonymous.contains_key(&key) {
             let id = self.add_type(None, Content::Any);
             self.anonymous.insert(key, id);
@@ -295,10 +305,11 @@ impl<'f> Compiler<'f> {
         if let Some(other) = source.children().find(|child| !is_type(*child)) {
             return Err(other.unsupported());
         }
-        if let Some(name) = ["substitutionGroup", "fixed"].into_iter().find(|name| source.attribute(name).is_some()) {
+        let is_element = source.kind() == "element";
+        let is_present = |name: &&str| is_element && source.attribute(name).is_some();
+        if let Some(name) = ["substitutionGroup", "fixed"].into_iter().find(is_present) {
             return Err(source.not_supported(&format!("the attribute {name}")));
         }
-        let is_element = source.kind() == "element";
         let root = source.file.root();
         let default_form = root.attribute(if is_element { "elementFormDefault" } else { "attributeFormDefault" });
         let is_qualified =
@@ -316,6 +327,16 @@ impl<'f> Compiler<'f> {
 
 fn is_type(source: Source) -> bool {
     matches!(source.kind(), "simpleType" | "complexType")
+}
+
+/// Recognizes the two structs of which the `XmlSerializer` of .NET Framework writes nothing but an empty element.
+fn unwritten_time(source: Source) -> Option<Simple> {
+    let temporal = match source.attribute("name")? {
+        "TimeSpan" => Temporal::TimeSpan,
+        "DateTimeOffset" => Temporal::DateTime,
+        _ => return None,
+    };
+    (source.kind() == "complexType" && source.children().next().is_none()).then_some(Simple::Unwritten(temporal))
 }
 
 /// Returns the attribute `name`, which will be written into XML as it is.

@@ -33,7 +33,7 @@ impl SchemaMismatch {
 /// A [`SchemaMismatch`] that still collects its path on the way out of the recursion.
 #[derive(Debug)]
 pub(super) enum Failure {
-    Member { path: String, problem: Cow<'static, str>, quoted_name: Option<String> },
+    Member { path: String, problem: Cow<'static, str>, quoted_name: Option<String>, advice: Option<&'static str> },
     Decode(BodyDecodeError),
     Encode(BodyEncodeError),
 }
@@ -41,14 +41,22 @@ pub(super) enum Failure {
 impl Failure {
     /// `problem` follows the name of the member, and must have no part of the body.
     pub(super) fn new(problem: impl Into<Cow<'static, str>>) -> Self {
-        Self::Member { path: String::new(), problem: problem.into(), quoted_name: None }
+        Self::Member { path: String::new(), problem: problem.into(), quoted_name: None, advice: None }
     }
 
     /// Like [`Self::new`], with a name from the body.
     pub(super) fn quoting(problem: &'static str, name: &str) -> Self {
         const LONGEST: usize = 100;
         let quoted_name = Some(name.chars().take(LONGEST).collect());
-        Self::Member { path: String::new(), problem: problem.into(), quoted_name }
+        Self::Member { path: String::new(), problem: problem.into(), quoted_name, advice: None }
+    }
+
+    /// Adds the likely reason or a remedy, unless the failure has one.
+    pub(super) fn advising(mut self, text: &'static str) -> Self {
+        if let Self::Member { advice, .. } = &mut self {
+            advice.get_or_insert(text);
+        }
+        self
     }
 
     pub(super) fn in_member(self, name: &str) -> Self {
@@ -82,10 +90,12 @@ impl From<BodyEncodeError> for Failure {
 impl From<Failure> for SchemaMismatch {
     fn from(failure: Failure) -> Self {
         let (text, may_quote) = match failure {
-            Failure::Member { path, problem, quoted_name } => {
-                let redacted = format!("{} {problem}", subject(&path));
-                let text = quoted_name.map_or_else(|| redacted.clone(), |name| format!("{redacted}: {name:?}"));
-                return Self { text, redacted };
+            Failure::Member { path, problem, quoted_name, advice } => {
+                let subject = subject(&path);
+                let name = quoted_name.map(|name| format!(": {name:?}")).unwrap_or_default();
+                let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();
+                let text = format!("{subject} {problem}{name}{advice}");
+                return Self { text, redacted: format!("{subject} {problem}{advice}") };
             }
             Failure::Decode(BodyDecodeError::Excessive(limit)) => (limit.into_owned(), false),
             Failure::Decode(BodyDecodeError::Malformed(why) | BodyDecodeError::Unsupported(why)) => {

@@ -1,7 +1,8 @@
 //! Parses the files beside a schema, and selects those that belong to it.
 //!
 //! Microsoft's tools write one file for each namespace, and their imports name no file. So a file is found by its target
-//! namespace. The file of a base class does not import those of its derived classes at all.
+//! namespace. The file of a base class does not import those of its derived classes at all. An include does name its
+//! file.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -15,6 +16,20 @@ use crate::xml;
 pub(super) struct File<'a> {
     pub(super) name: &'a str,
     document: Document<'a>,
+}
+
+/// A file that belongs to the schema.
+#[derive(Clone, Copy)]
+pub(super) struct Selected<'f> {
+    pub(super) file: &'f File<'f>,
+    /// That of the file, unless it has none and takes that of the file that includes it.
+    pub(super) namespace: &'f str,
+}
+
+impl<'f> From<&'f File<'f>> for Selected<'f> {
+    fn from(file: &'f File<'f>) -> Self {
+        Self { file, namespace: file.namespace() }
+    }
 }
 
 impl<'a> File<'a> {
@@ -94,7 +109,7 @@ pub(super) fn resolve<'a>(node: Node<'a, '_>, name: &'a str) -> Option<(&'a str,
 /// Calls `then` with the first of `files`, followed by those that belong to it.
 pub(super) fn with_selected<T>(
     files: &[(String, Vec<u8>)],
-    then: impl FnOnce(&[&File]) -> Result<T, InvalidSchema>,
+    then: impl FnOnce(&[Selected]) -> Result<T, InvalidSchema>,
 ) -> Result<T, InvalidSchema> {
     let invalid = |name: &str, problem: String| InvalidSchema { file: name.to_owned(), line: None, problem };
     let texts: Vec<_> = files.iter().map(|(name, bytes)| (name, decode(bytes))).collect();
@@ -108,7 +123,7 @@ pub(super) fn with_selected<T>(
         return Err(invalid(main.name, problem.to_owned()));
     }
     let others: Vec<_> = parsed.collect();
-    then(&Folder { files: &others }.select(&main)?)
+    then(&Folder { main: &main, files: &others }.select()?)
 }
 
 fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
@@ -118,19 +133,37 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     xml::decode(bytes).map_err(|error| error.to_string())
 }
 
-/// The files beside the main one. An invalid one matters only if an import is not found.
-struct Folder<'f, 'a> {
-    files: &'f [Result<File<'a>, InvalidSchema>],
+/// Returns the file name in a `schemaLocation`. Only that counts, so nothing is ever fetched.
+fn file_name(location: Option<&str>) -> &str {
+    location.and_then(|location| location.trim().rsplit(['/', '\\']).next()).unwrap_or_default()
 }
 
-impl<'f, 'a> Folder<'f, 'a> {
-    fn select(&self, main: &'f File<'a>) -> Result<Vec<&'f File<'a>>, InvalidSchema> {
+struct Folder<'f> {
+    main: &'f File<'f>,
+    /// The files beside the main one. An invalid one matters only if it is included, or an import is not found.
+    files: &'f [Result<File<'f>, InvalidSchema>],
+}
+
+impl<'f> Folder<'f> {
+    fn select(&self) -> Result<Vec<Selected<'f>>, InvalidSchema> {
+        let main = self.main;
         let bases: Vec<(_, HashSet<_>)> = self.files.iter().flatten().map(|it| (it, it.bases().collect())).collect();
         let mut namespaces: HashSet<_> = Namespace::KNOWN.into_iter().skip(1).chain([main.namespace()]).collect();
-        let mut selected = vec![main];
+        let mut selected = vec![Selected::from(main)];
         let mut next = 0;
-        while let Some(&file) = selected.get(next) {
+        while let Some(&Selected { file, namespace: own }) = selected.get(next) {
             next += 1;
+            for include in file.globals("include") {
+                let included = self.included(file, include, own)?;
+                match selected.iter().find(|known| known.file.name == included.name) {
+                    None => selected.push(Selected { file: included, namespace: own }),
+                    Some(known) if known.namespace == own => {}
+                    Some(_) => {
+                        let problem = format!("{} is used in two namespaces; give each a copy", included.name);
+                        return Err(file.invalid(include, problem));
+                    }
+                }
+            }
             for import in file.globals("import") {
                 let namespace = import.attribute("namespace").unwrap_or_default();
                 if namespace == file.namespace() {
@@ -139,25 +172,44 @@ impl<'f, 'a> Folder<'f, 'a> {
                 }
                 if namespaces.insert(namespace) {
                     let found = self.find(namespace, import.attribute("schemaLocation"));
-                    selected.push(found.map_err(|problem| file.invalid(import, problem))?);
+                    selected.push(found.map_err(|problem| file.invalid(import, problem))?.into());
                 }
             }
             let classes: HashSet<_> = file.globals("complexType").filter_map(|node| node.attribute("name")).collect();
-            let is_own = |(namespace, name): &(&str, &str)| *namespace == file.namespace() && classes.contains(name);
+            let is_own = |(namespace, name): &(&str, &str)| *namespace == own && classes.contains(name);
             for (other, _) in bases.iter().filter(|(_, bases)| bases.iter().any(is_own)) {
                 if namespaces.insert(other.namespace()) {
                     let found = self.find(other.namespace(), None);
-                    selected.push(found.map_err(|problem| other.invalid(other.root(), problem))?);
+                    selected.push(found.map_err(|problem| other.invalid(other.root(), problem))?.into());
                 }
             }
         }
         Ok(selected)
     }
 
-    /// Finds the file of a namespace. Of a `location`, only the file name counts, so nothing is ever fetched.
-    fn find(&self, namespace: &str, location: Option<&str>) -> Result<&'f File<'a>, String> {
+    /// Finds the file that `include` names, which is a node of `file`, for `namespace`.
+    fn included(&self, file: &File, include: Node, namespace: &str) -> Result<&'f File<'f>, InvalidSchema> {
+        let name = file_name(include.attribute("schemaLocation"));
+        let files = || std::iter::once(self.main).chain(self.files.iter().flatten());
+        // Windows ignores the letter case.
+        let found =
+            files().find(|it| it.name == name).or_else(|| files().find(|it| it.name.eq_ignore_ascii_case(name)));
+        let Some(found) = found else {
+            let mut invalid = self.files.iter().filter_map(|file| file.as_ref().err());
+            let missing = || format!("the included file {name:?} is not among the .xsd files in the same folder");
+            let own = invalid.find(|invalid| invalid.file.eq_ignore_ascii_case(name));
+            return Err(own.cloned().unwrap_or_else(|| file.invalid(include, missing())));
+        };
+        if ["", namespace].contains(&found.namespace()) {
+            return Ok(found);
+        }
+        Err(file.invalid(include, format!("{} has another targetNamespace, so it needs xs:import", found.name)))
+    }
+
+    /// Finds the file of a namespace.
+    fn find(&self, namespace: &str, location: Option<&str>) -> Result<&'f File<'f>, String> {
         let found: Vec<_> = self.files.iter().flatten().filter(|file| file.namespace() == namespace).collect();
-        let name = location.and_then(|location| location.rsplit(['/', '\\']).next()).unwrap_or_default();
+        let name = file_name(location);
         if let Some(named) = found.iter().find(|file| file.name.eq_ignore_ascii_case(name)) {
             return Ok(named);
         }

@@ -2,11 +2,13 @@
 //!
 //! `files` selects the files of a schema, and `compile` turns them into a `model` of the classes. `to_json` and `to_xml`
 //! walk a body and the model together. Neither drops, rounds or invents a value: they fail, and name the member.
+//! The `calls` of each do the same for the SOAP envelopes of WCF.
 
 mod compile;
 mod error;
 mod files;
 mod model;
+mod naming;
 mod selection;
 mod simple;
 mod temporal;
@@ -20,10 +22,10 @@ pub use self::error::{InvalidSchema, SchemaMismatch};
 use self::model::Model;
 use crate::decode_error::BodyDecodeError;
 use crate::xml::Document;
-use crate::{Charset, CodePage, OutputFormat, activex, nrbf, text, xml};
+use crate::{BodyFormat, Charset, CodePage, OutputFormat, WcfOptions, activex, nrbf, text, wcf, xml};
 
-/// The classes that an XML schema describes, as `xsd.exe` writes it for `XmlSerializer`, or `svcutil /dconly` for data
-/// contracts. Cheap to clone.
+/// The classes that an XML schema describes, as `xsd.exe` writes it for `XmlSerializer`, or `svcutil` for data contracts
+/// and the operations of WCF. Cheap to clone.
 ///
 /// ```
 /// let xsd = br#"<schema xmlns="http://www.w3.org/2001/XMLSchema">
@@ -40,15 +42,30 @@ pub struct Schema(Arc<Model>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SchemaBody {
-    /// JSON or XML, in UTF-8.
+    /// JSON or XML in UTF-8, or the frame of a WCF call.
     pub body: Vec<u8>,
-    /// The name of the class that the root element stands for.
+    /// The name of the class that the JSON stands for. For a WCF call, that is the class of its only parameter if no
+    /// other operation takes it, or else the name of the operation. For a session, it is `Session`.
     pub class: String,
+    /// The format on the side of Windows: XML or WCF.
+    pub form: BodyFormat,
+    /// The action of a WCF call that has become JSON.
+    pub soap_action: Option<String>,
+    /// What the publisher of the JSON has probably meant to give, but the result lacks. It has no part of the body.
+    pub warning: Option<String>,
+    /// Whether the JSON has no value at all, although its class has members. `warning` names the likely reason.
+    pub is_empty: bool,
+}
+
+impl SchemaBody {
+    fn new(body: Vec<u8>, class: &str, form: BodyFormat) -> Self {
+        Self { body, class: class.to_owned(), form, soap_action: None, warning: None, is_empty: false }
+    }
 }
 
 impl Schema {
     /// Reads the schema in the first of `files`, which are names with contents. The others are the files beside it, of
-    /// which it uses those that it imports, and those that derive classes from its own.
+    /// which it uses those that it imports or includes, and those that derive classes from its own.
     pub fn parse(files: &[(String, Vec<u8>)]) -> Result<Self, InvalidSchema> {
         files::with_selected(files, compile::compile).map(|model| Self(Arc::new(model)))
     }
@@ -63,7 +80,17 @@ impl Schema {
         self.0.roots.iter().map(|root| root.class.as_str())
     }
 
-    /// Converts an MSMQ body with XML to JSON. The XML may also be the content of a string from COM or .NET.
+    /// Returns the names of the elements that can be operations of a WCF service.
+    pub fn operations(&self) -> impl Iterator<Item = &str> {
+        self.0.operations.iter().map(|operation| operation.element.name.local.as_str())
+    }
+
+    /// Returns whether the classes are exported for `DataContractSerializer`, and not for `XmlSerializer`.
+    pub fn has_data_contracts(&self) -> bool {
+        self.0.has_data_contracts
+    }
+
+    /// Converts an MSMQ body with XML or with WCF calls to JSON. The XML may also be the content of a string from COM or .NET.
     /// `code_page` is that of [`ReadOptions`](crate::ReadOptions).
     pub fn to_json(
         &self,
@@ -75,6 +102,8 @@ impl Schema {
         let converted = if activex::is_self_describing(body_type) || nrbf::is_binary(body) {
             let text = crate::read_with(body, body_type, OutputFormat::Text, &options);
             text.map_err(Failure::from).and_then(|text| self.xml_to_json(&text.decoded.body, None))
+        } else if wcf::is_frame(body) {
+            to_json::calls::convert(&self.0, body)
         } else {
             self.xml_to_json(body, code_page)
         };
@@ -103,5 +132,18 @@ impl Schema {
     ) -> Result<SchemaBody, SchemaMismatch> {
         let json = charset.unwrap_or(Charset::UTF_8).decode(body).map_err(Failure::from)?;
         Ok(to_xml::convert(&self.0, &json, type_names)?)
+    }
+
+    /// Converts JSON to a call of a WCF service, or an array of calls to a session. `type_names` or the action name the
+    /// operation. Of the `options`, the schema replaces all but the action, the address and `session`.
+    pub fn to_wcf(
+        &self,
+        body: &[u8],
+        charset: Option<Charset>,
+        type_names: &[String],
+        options: &WcfOptions,
+    ) -> Result<SchemaBody, SchemaMismatch> {
+        let json = charset.unwrap_or(Charset::UTF_8).decode(body).map_err(Failure::from)?;
+        Ok(to_xml::calls::convert(&self.0, &json, type_names, options)?)
     }
 }

@@ -44,6 +44,10 @@ pub(super) struct Model {
     pub(super) type_ids: HashMap<String, Vec<TypeId>>,
     /// The global elements, any of which can be the root of a body.
     pub(super) roots: Vec<Root>,
+    /// The roots that can be the call of a WCF service, each with its parameters as its type.
+    pub(super) operations: Vec<Root>,
+    /// Whether `svcutil` has exported data contracts.
+    pub(super) has_data_contracts: bool,
     /// Whether several roots are messages in their own right, and not just parts of another.
     pub(super) has_several_messages: bool,
     /// Whether an element or a type has no namespace. XML can name those only where there is no default namespace.
@@ -55,6 +59,15 @@ pub(super) struct Root {
     pub(super) element: Element,
     /// The name of its .NET class, as far as the schema shows it.
     pub(super) class: String,
+    /// For an operation that takes nothing but one object: that parameter, which is the whole JSON.
+    pub(super) parameter: Option<Element>,
+}
+
+impl Root {
+    /// Returns the element that the JSON stands for.
+    pub(super) fn value(&self) -> &Element {
+        self.parameter.as_ref().unwrap_or(&self.element)
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -5,6 +5,7 @@
 
 use super::error::{Effort, Failure};
 use super::model::{Class, Content, Element, Model, Namespace, Occurs, Place, TypeId};
+use super::naming::bare_name;
 use super::simple::{Simple, is_decimal};
 use crate::json_index::{JsonIndex, Member, Value, unescaped};
 use crate::xml::write::plain_number;
@@ -66,6 +67,20 @@ impl<'m, 'a> Selector<'m, 'a> {
             [] if has_classes => Err(Failure::new("is not an object")),
             [] => Err(Failure::new("has none of the types that the schema allows")),
             _ => Err(ambiguous(fitting.iter().map(|element| element.name.local.as_str()))),
+        }
+    }
+
+    /// Like [`Self::select`], for a whole body. `class` is the derived class that its publisher has named, if any.
+    pub(super) fn select_root(
+        &mut self,
+        elements: &[&'m Element],
+        class: Option<TypeId>,
+        value: usize,
+        members: &[Member<'a>],
+    ) -> Result<(&'m Element, TypeId), Failure> {
+        match class.filter(|_| members.iter().all(|(name, _)| name != TYPE_MEMBER)) {
+            Some(class) => Ok((self.element_of(elements, class, true)?, class)),
+            None => self.select(elements, value, members),
         }
     }
 
@@ -226,12 +241,6 @@ impl<'m, 'a> Selector<'m, 'a> {
             _ => false,
         })
     }
-}
-
-/// Returns `Order` for `Shop.Order, Shop` of .NET, and for `urn:message:Shop:Order` of `MassTransit`.
-pub(super) fn bare_name(name: &str) -> &str {
-    let without_assembly = name.split(',').next().unwrap_or(name);
-    without_assembly.rsplit(['.', ':', '+']).next().unwrap_or(name).trim()
 }
 
 fn significant_digits(number: &str) -> usize {

@@ -13,6 +13,9 @@ use super::temporal::Temporal;
 use crate::values;
 use crate::xml::write::plain_number;
 
+const UNREADABLE_TIME: &str = "has a value, but the XmlSerializer of .NET Framework reads every TimeSpan and \
+    DateTimeOffset as its default; carry the value in a member of another type";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Simple {
     Text,
@@ -25,6 +28,8 @@ pub(super) enum Simple {
     Float,
     Double,
     Temporal(Temporal),
+    /// A `TimeSpan` or `DateTimeOffset` that .NET Framework writes as an empty element, and reads as its default.
+    Unwritten(Temporal),
     Guid,
     Char,
     Base64,
@@ -126,7 +131,9 @@ impl Simple {
             Self::Boolean | Self::Integer { .. } | Self::Decimal | Self::Float | Self::Double => {
                 self.word(text).map(Scalar::Word)
             }
-            Self::Temporal(temporal) => temporal.to_json(text).map(Scalar::String),
+            Self::Unwritten(Temporal::TimeSpan) if text.is_empty() => Some(string("00:00:00")),
+            Self::Unwritten(_) if text.is_empty() => Some(string("0001-01-01T00:00:00+00:00")),
+            Self::Temporal(temporal) | Self::Unwritten(temporal) => temporal.to_json(text).map(Scalar::String),
             Self::Guid => guid(text).map(Scalar::String),
             Self::Char => text.parse::<u16>().ok().and_then(|unit| char::from_u32(unit.into())).map(string),
             Self::Base64 => base64(text).map(|(text, _)| Scalar::String(text)),
@@ -148,6 +155,10 @@ impl Simple {
             Self::Float | Self::Double if let Some([xml, _]) = not_finite(json) => Some(xml.into()),
             Self::Boolean | Self::Integer { .. } | Self::Decimal | Self::Float | Self::Double => self.word(json),
             Self::Temporal(temporal) => temporal.to_xml(json),
+            Self::Unwritten(temporal) => match temporal.to_xml(json) {
+                Some(xml) if !is_zero(&xml) => return Err(Failure::new(UNREADABLE_TIME)),
+                zero => zero.map(|_| "".into()),
+            },
             Self::Guid => guid(json),
             Self::Char => {
                 json.parse::<char>().ok().and_then(|it| u16::try_from(it).ok()).map(|it| it.to_string().into())
@@ -191,7 +202,7 @@ impl Simple {
             Self::Decimal => "a number that a decimal can hold without rounding",
             Self::Float => "a number in the range of a float",
             Self::Double => "a number in the range of a double",
-            Self::Temporal(temporal) => temporal.description(),
+            Self::Temporal(temporal) | Self::Unwritten(temporal) => temporal.description(),
             Self::Guid => "a GUID",
             Self::Char => "a single character",
             Self::Base64 | Self::Hex => "a valid encoding of bytes",
@@ -304,6 +315,11 @@ impl Enumeration {
             }
             Err(_) => Ok(None),
         }
+    }
+
+    /// Returns whether XML spells the value that a member has before it is set. Without numbers, that is the first.
+    pub(super) fn is_default(&self, xml: &str) -> bool {
+        xml.is_empty() || self.names_of(0).is_some_and(|name| name == xml)
     }
 
     /// Finds a name as it is, or else the only one that differs in case and separators.

@@ -1,5 +1,7 @@
 //! Converts XML to JSON by a schema, in one pass over the document.
 
+pub(super) mod calls;
+
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -10,24 +12,27 @@ use super::simple::{Scalar, Simple};
 use super::{SchemaBody, temporal};
 use crate::decode_error::BodyDecodeError;
 use crate::json::JsonWriter;
-use crate::limits;
 use crate::xml::document::{Attribute, Document, is_blank};
 use crate::xml::names::split;
+use crate::{BodyFormat, limits};
 
 const UNKNOWN_ELEMENT: &str = "has an element that the schema does not name in that place and namespace";
 
 /// Converts the document from a body of `size` bytes.
 pub(super) fn convert(model: &Model, document: &Document, size: usize) -> Result<SchemaBody, Failure> {
-    let mut converter = Converter {
-        model,
-        document,
-        json: JsonWriter::new(limits::expanded_size(size)),
-        bindings: vec![("", Some(Namespace::NONE)), ("xml", Some(Namespace::XML))],
-        shared: HashMap::new(),
-        effort: Effort::new(),
-    };
+    let mut json = JsonWriter::new(limits::expanded_size(size));
+    let mut effort = Effort::new();
+    let mut converter = Converter::new(model, document, &mut json, &mut effort);
     let tag = converter.open(Document::ROOT)?;
-    let unknown = || match model.roots.iter().find(|root| root.element.name.local == tag.local) {
+    let root = model.roots.iter().find(|root| tag.is(&root.element.name));
+    let root = root.ok_or_else(|| unknown_root(model, &tag))?;
+    converter.root(&tag, root)?;
+    Ok(SchemaBody::new(json.into_text(), &root.class, BodyFormat::Xml))
+}
+
+/// The two serializers give one class different namespaces and names, so the likely reason is a schema for the other.
+fn unknown_root(model: &Model, tag: &Tag) -> Failure {
+    let failure = match model.roots.iter().find(|root| root.element.name.local == tag.local) {
         Some(root) => {
             let namespace = &model.namespaces[root.element.name.namespace.0];
             Failure::new(format!("has another namespace than the schema, which has {namespace:?}"))
@@ -35,21 +40,24 @@ pub(super) fn convert(model: &Model, document: &Document, size: usize) -> Result
         }
         None => Failure::quoting("has a root element that the schema does not name", tag.local),
     };
-    let root = model.roots.iter().find(|root| tag.is(&root.element.name));
-    let Root { element: root, class } = root.ok_or_else(unknown)?;
-    converter.value(&tag, root, Some(root.type_id)).map_err(|failure| failure.in_member(class))?;
-    Ok(SchemaBody { body: converter.json.into_text(), class: class.clone() })
+    failure.advising(if model.has_data_contracts {
+        "if the sender uses XmlMessageFormatter, export the schema with xsd.exe, even for a class with [DataContract]"
+    } else {
+        "if the sender uses DataContractSerializer, export the schema with svcutil /dconly"
+    })
 }
 
 struct Converter<'m, 'a> {
     model: &'m Model,
     document: &'m Document<'a>,
-    json: JsonWriter,
+    json: &'m mut JsonWriter,
     /// The prefixes in scope, the innermost last. A namespace that the schema lacks is `None`.
     bindings: Vec<(&'a str, Option<Namespace>)>,
     /// The finished values with a `z:Id`: their type, and their JSON. That of an object lacks the braces and `$type`.
     shared: HashMap<Cow<'a, str>, (TypeId, Range<usize>)>,
-    effort: Effort,
+    effort: &'m mut Effort,
+    /// Whether a `float` has the digits of a `double`, as in a decoded WCF call.
+    has_wide_floats: bool,
 }
 
 /// The start tag of an element.
@@ -80,6 +88,16 @@ struct Run<'m> {
 }
 
 impl<'m, 'a> Converter<'m, 'a> {
+    fn new(model: &'m Model, document: &'m Document<'a>, json: &'m mut JsonWriter, effort: &'m mut Effort) -> Self {
+        let bindings = vec![("", Some(Namespace::NONE)), ("xml", Some(Namespace::XML))];
+        Self { model, document, json, bindings, shared: HashMap::new(), effort, has_wide_floats: false }
+    }
+
+    fn root(&mut self, tag: &Tag<'a>, root: &Root) -> Result<(), Failure> {
+        let element = root.value();
+        self.value(tag, element, Some(element.type_id)).map_err(|failure| failure.in_member(&root.class))
+    }
+
     /// Reads a start tag, and adds its prefixes to the scope.
     fn open(&mut self, node: usize) -> Result<Tag<'a>, Failure> {
         let attributes = self.document.attributes(node)?;
@@ -148,6 +166,10 @@ impl<'m, 'a> Converter<'m, 'a> {
                 return Err(Failure::new("is nil, which its type does not allow"));
             }
             return Ok(self.json.raw("null")?);
+        }
+        // Each parameter of a call numbers its objects anew.
+        if let Some(id) = &tag.id {
+            self.shared.remove(id);
         }
         let is_object = self.open_object(type_id, declared)?;
         let start = self.json.position();
@@ -219,7 +241,16 @@ impl<'m, 'a> Converter<'m, 'a> {
 
     fn simple(&mut self, simple: &Simple, text: &str) -> Result<(), Failure> {
         self.effort.charge(simple.effort(text))?;
-        self.scalar(&simple.to_json(text)?)
+        let scalar = simple.to_json(text)?;
+        match (simple, &scalar) {
+            (Simple::Float, Scalar::Word(word))
+                if self.has_wide_floats
+                    && let Ok(single) = word.parse() =>
+            {
+                Ok(self.json.single(single)?)
+            }
+            _ => self.scalar(&scalar),
+        }
     }
 
     /// Writes the text of an attribute, or of an element that has attributes.

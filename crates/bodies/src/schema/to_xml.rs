@@ -1,40 +1,33 @@
 //! Converts JSON to XML by a schema.
 
+pub(super) mod calls;
+
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
 use std::fmt::Write as _;
 
 use super::error::{Effort, Failure};
-use super::model::{Choice, Class, Content, Element, Member, Model, Name, Namespace, Occurs, Place, TypeId};
-use super::selection::{Selector, TYPE_MEMBER, bare_name};
+use super::model::{Choice, Class, Content, Element, Member, Model, Name, Namespace, Occurs, Place, Root, TypeId};
+use super::naming::{self, Named};
+use super::selection::{Selector, TYPE_MEMBER};
 use super::simple::{Simple, is_zero};
 use super::{SchemaBody, temporal};
 use crate::json_index::{self, JsonIndex, Value, unescaped};
 use crate::xml::write::{DECLARATION, push_attribute, push_content};
-use crate::{BodyEncodeError, limits};
+use crate::{BodyEncodeError, BodyFormat, limits};
+
+/// The likely reason for an object without members.
+const FIELDS_LEFT_OUT: &str = "the publisher has probably left out the fields of its class, as System.Text.Json does \
+    without IncludeFields";
 
 pub(super) fn convert(model: &Model, text: &str, type_names: &[String]) -> Result<SchemaBody, Failure> {
     let json = JsonIndex::read(text)?;
     let (value, in_envelope) = unwrapped(&json)?;
-    if json.is_null(value) {
-        return Err(Failure::new("is null"));
-    }
-    let names = in_envelope.iter().map(AsRef::as_ref).chain(type_names.iter().flat_map(|names| names.split(';')));
-    let mut selector = Selector { model, json: &json, effort: Effort::new(), buffer: String::new() };
-    let members = members_of(&json, value)?;
-    let (root, type_id) = selector.select(&roots_named(model, names)?, value, &members)?;
-    let mut writer = Writer {
-        model,
-        json: &json,
-        selector,
-        xml: DECLARATION.to_owned(),
-        limit: limits::expanded_size(text.len()),
-        default_namespace: if model.has_unqualified_names { Namespace::NONE } else { root.name.namespace },
-        prefixed: BTreeSet::new(),
-    };
-    let class = model.roots.iter().find(|it| it.element == *root).map_or(&root.name.local, |it| &it.class);
-    writer.typed_element(root, type_id, value, &members).map_err(|failure| failure.in_member(class))?;
-    Ok(SchemaBody { body: writer.finish().into(), class: class.clone() })
+    let named = roots_named(model, &names(&in_envelope, type_names))?;
+    let mut writer = Writer::new(model, &json, text.len());
+    writer.xml.push_str(DECLARATION);
+    let root = writer.root(&named, value)?;
+    Ok(writer.finish(&root.class, BodyFormat::Xml))
 }
 
 /// Returns the message in the envelope that `MassTransit` publishes by default, and the names of its types. For any
@@ -51,23 +44,23 @@ fn unwrapped<'a>(json: &JsonIndex<'a>) -> Result<(usize, Vec<Cow<'a, str>>), Fai
     Ok((if names.is_empty() { 0 } else { message }, names))
 }
 
-/// Returns the roots with the first of `names` that the schema has. If it has none of them, the publisher may only have
-/// its own name for the one message of the schema. Among several, the members could fit the wrong one.
-fn roots_named<'m, 'n>(model: &'m Model, names: impl Iterator<Item = &'n str>) -> Result<Vec<&'m Element>, Failure> {
+/// Returns the publisher's names for the class, the most exact one first.
+fn names<'n>(in_envelope: &'n [Cow<str>], type_names: &'n [String]) -> Vec<&'n str> {
     /// A class names itself, and then its base classes and interfaces.
     const MOST_NAMES: usize = 32;
-    let with_name = |name: &str| -> Vec<_> {
-        let is_named = |own: &str| bare_name(own).eq_ignore_ascii_case(name);
-        let roots = model.roots.iter().filter(|root| is_named(&root.class) || is_named(&root.element.name.local));
-        roots.map(|root| &root.element).collect()
-    };
-    let names: Vec<_> = names.take(MOST_NAMES).filter(|name| !name.is_empty()).collect();
-    match (names.iter().map(|name| with_name(bare_name(name))).find(|roots| !roots.is_empty()), names.first()) {
-        (Some(roots), _) => Ok(roots),
+    let names = in_envelope.iter().map(AsRef::as_ref).chain(type_names.iter().flat_map(|names| names.split(';')));
+    names.take(MOST_NAMES).filter(|name| !name.is_empty()).collect()
+}
+
+/// If the schema has none of `names`, the publisher may only have its own name for the one message of the schema. Among
+/// several, the members could fit the wrong one.
+fn roots_named<'m>(model: &'m Model, names: &[&str]) -> Result<Named<'m>, Failure> {
+    match (naming::find(model, &model.roots, names), names.first()) {
+        (Some(named), _) => Ok(named),
         (None, Some(name)) if model.has_several_messages => {
             Err(Failure::quoting("is published with a type that is no class of the schema", name))
         }
-        (None, _) => Ok(model.roots.iter().map(|root| &root.element).collect()),
+        (None, _) => Ok(Named { roots: model.roots.iter().collect(), derived: None }),
     }
 }
 
@@ -84,21 +77,92 @@ struct Writer<'m, 'a> {
     default_namespace: Namespace,
     /// The other namespaces in use. The root declares their prefixes.
     prefixed: BTreeSet<usize>,
+    /// Whether the current root has a simple value at any level.
+    has_value: bool,
+    /// The first class in the current root of which the JSON has an object without members.
+    empty_class: Option<&'m str>,
+    warning: Option<String>,
+    is_empty: bool,
 }
 
 impl<'m, 'a> Writer<'m, 'a> {
-    fn finish(mut self) -> String {
+    fn new(model: &'m Model, json: &'m JsonIndex<'a>, size: usize) -> Self {
+        Self {
+            model,
+            json,
+            selector: Selector { model, json, effort: Effort::new(), buffer: String::new() },
+            xml: String::new(),
+            limit: limits::expanded_size(size),
+            default_namespace: Namespace::NONE,
+            prefixed: BTreeSet::new(),
+            has_value: false,
+            empty_class: None,
+            warning: None,
+            is_empty: false,
+        }
+    }
+
+    fn finish(self, class: &str, form: BodyFormat) -> SchemaBody {
+        SchemaBody { warning: self.warning, is_empty: self.is_empty, ..SchemaBody::new(self.xml.into(), class, form) }
+    }
+
+    /// Writes a value as one of the named roots, and returns that.
+    fn root(&mut self, named: &Named<'m>, value: usize) -> Result<&'m Root, Failure> {
+        if self.json.is_null(value) {
+            return Err(Failure::new("is null"));
+        }
+        let members = members_of(self.json, value)?;
+        let elements: Vec<_> = named.roots.iter().map(|root| root.value()).collect();
+        let selected = self.selector.select_root(&elements, named.derived, value, &members);
+        let (element, type_id) = selected.map_err(|failure| self.explained(failure, value))?;
+        let root = named.roots.iter().find(|root| root.value() == element);
+        let root = *root.ok_or_else(|| Failure::new("has none of the types that the schema allows"))?;
+
+        let start = self.xml.len();
+        let is_qualified = !self.model.has_unqualified_names;
+        self.default_namespace = if is_qualified { root.element.name.namespace } else { Namespace::NONE };
+        if root.parameter.is_some() {
+            self.start(&root.element.name)?;
+            self.xml.push('>');
+        }
+        self.typed_element(element, type_id, value, &members).map_err(|failure| failure.in_member(&root.class))?;
+        if root.parameter.is_some() {
+            self.end(&root.element.name);
+        }
+        self.declare_namespaces(start);
+        self.report_empty_class();
+        Ok(root)
+    }
+
+    /// Adds the likely reason to the failure of an object without members.
+    fn explained(&self, failure: Failure, value: usize) -> Failure {
+        if self.is_empty_object(value) { failure.advising(FIELDS_LEFT_OUT) } else { failure }
+    }
+
+    fn is_empty_object(&self, value: usize) -> bool {
+        self.json.value(value) == Value::Object && self.json.children(value).next().is_none()
+    }
+
+    /// Beside other values, an empty object may well be one whose members are all null, so it is only worth a warning.
+    fn report_empty_class(&mut self) {
+        let has_value = std::mem::take(&mut self.has_value);
+        let Some(class) = self.empty_class.take().filter(|_| !self.is_empty) else { return };
+        self.warning = Some(format!("an object is empty, although the class {class} has members; {FIELDS_LEFT_OUT}"));
+        self.is_empty = !has_value;
+    }
+
+    /// Declares the namespaces in use in the tag that begins at `start`.
+    fn declare_namespaces(&mut self, start: usize) {
         let mut declarations = String::new();
         if self.default_namespace != Namespace::NONE {
             push_attribute(&mut declarations, "xmlns", &self.model.namespaces[self.default_namespace.0]);
         }
         push_attribute(&mut declarations, "xmlns:xsi", Namespace::KNOWN[Namespace::INSTANCE.0]);
-        for index in self.prefixed {
+        for index in std::mem::take(&mut self.prefixed) {
             push_attribute(&mut declarations, &format!("xmlns:n{index}"), &self.model.namespaces[index]);
         }
-        let root = &self.xml[DECLARATION.len()..];
-        self.xml.insert_str(DECLARATION.len() + root.find([' ', '>']).unwrap_or_default(), &declarations);
-        self.xml
+        let name_length = self.xml[start..].find([' ', '>']).unwrap_or_default();
+        self.xml.insert_str(start + name_length, &declarations);
     }
 
     /// Appends a qualified name. The default namespace does not apply to an attribute.
@@ -145,6 +209,7 @@ impl<'m, 'a> Writer<'m, 'a> {
     }
 
     fn text_element(&mut self, element: &Element, type_id: TypeId, text: &str) -> Result<(), Failure> {
+        self.has_value = true;
         self.start_typed(element, type_id)?;
         self.xml.push('>');
         push_content(&mut self.xml, text);
@@ -184,7 +249,7 @@ impl<'m, 'a> Writer<'m, 'a> {
 
     fn typed_element(
         &mut self,
-        element: &Element,
+        element: &'m Element,
         type_id: TypeId,
         value: usize,
         members: &[json_index::Member<'a>],
@@ -199,7 +264,10 @@ impl<'m, 'a> Writer<'m, 'a> {
             self.xml.push('>');
         }
         match (content, self.json.value(value)) {
-            (Content::Class(class), Value::Object) => self.object(class, members)?,
+            (Content::Class(class), Value::Object) => {
+                let name = self.model.type_name(type_id).unwrap_or(&element.name.local);
+                self.object(class, name, members).map_err(|failure| self.explained(failure, value))?;
+            }
             (Content::List(items), _) => self.items(items, value, None)?,
             (Content::Dictionary { entry, key, value }, Value::Object) => self.entries(entry, key, value, members)?,
             (Content::DateTimeOffset(elements), _) => {
@@ -224,6 +292,11 @@ impl<'m, 'a> Writer<'m, 'a> {
     }
 
     fn simple(&mut self, simple: &Simple, value: usize) -> Result<Cow<'a, str>, Failure> {
+        self.has_value = true;
+        // The XML of an unwritten time looks like an empty object, so a publisher may have made it one.
+        if matches!(simple, Simple::Unwritten(_)) && self.is_empty_object(value) {
+            return Ok("".into());
+        }
         if let (Simple::List(item), Value::Array) = (simple, self.json.value(value)) {
             let texts = self.json.children(value).map(|value| self.simple(item, value));
             let texts = texts.collect::<Result<Vec<_>, _>>()?;
@@ -285,8 +358,11 @@ impl<'m, 'a> Writer<'m, 'a> {
     }
 
     /// Writes the attributes and the content of an object, in the order of its class.
-    fn object(&mut self, class: &'m Class, members: &[json_index::Member]) -> Result<(), Failure> {
+    fn object(&mut self, class: &'m Class, name: &'m str, members: &[json_index::Member]) -> Result<(), Failure> {
         let values = self.values_by_member(class, members)?;
+        if !values.is_empty() && values.iter().all(Option::is_none) {
+            self.empty_class.get_or_insert(name);
+        }
         for is_attribute in [true, false] {
             for (member, value) in class.members.iter().zip(&values) {
                 if matches!(member.place, Place::Attribute(_)) == is_attribute {
@@ -363,12 +439,17 @@ impl<'m, 'a> Writer<'m, 'a> {
     /// to set the flag.
     fn unspecified(&mut self, member: &Member, value: usize) -> Result<(), Failure> {
         let model = self.model;
-        match member.type_id().and_then(|type_id| model.simple(type_id)) {
-            Some(simple) if !matches!(simple, Simple::Enumeration(_)) && !is_zero(&self.simple(simple, value)?) => {
-                Err(Failure::new("has a value, although it is not marked Specified"))
-            }
-            _ => Ok(()),
+        const PROBLEM: &str = "has a value, although it is not marked Specified";
+        let Some(simple) = member.type_id().and_then(|type_id| model.simple(type_id)) else { return Ok(()) };
+        let Simple::Enumeration(names) = simple else {
+            return if is_zero(&self.simple(simple, value)?) { Ok(()) } else { Err(Failure::new(PROBLEM)) };
+        };
+        // The schema does not show which name has the number 0, so this may be the value that nobody has set.
+        let is_zero = self.json.value(value) == Value::Word("0");
+        if !is_zero && !self.simple(simple, value).is_ok_and(|name| names.is_default(&name)) {
+            self.warning.get_or_insert_with(|| format!("{} {PROBLEM}, and is left out", member.name));
         }
+        Ok(())
     }
 
     /// Handles a member that is null or missing. Leaving it out must not give the reader another value in its place.

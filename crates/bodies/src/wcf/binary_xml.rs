@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use super::Floats;
 use super::dictionary::Dictionary;
 use super::text::{self, prefix};
 use crate::cursor::Cursor;
@@ -22,9 +23,11 @@ const ARRAY_ITEMS: [u8; 10] = [0x8b, 0x8d, 0x8f, 0x91, 0x93, 0x95, 0x97, 0xaf, 0
 pub(super) fn decode<'a>(
     cursor: Cursor<'a>,
     dictionary: &Dictionary<'a>,
+    floats: Floats,
     limit: usize,
 ) -> Result<String, BodyDecodeError> {
-    let mut decoder = Decoder { cursor, dictionary, xml: String::new(), open: Vec::new(), limit, has_lists: false };
+    let mut decoder =
+        Decoder { cursor, dictionary, floats, xml: String::new(), open: Vec::new(), limit, has_lists: false };
     while decoder.cursor.peek().is_some() {
         decoder.record()?;
         decoder.check_output_limit(0)?;
@@ -38,6 +41,7 @@ pub(super) fn decode<'a>(
 struct Decoder<'d, 'a> {
     cursor: Cursor<'a>,
     dictionary: &'d Dictionary<'a>,
+    floats: Floats,
     xml: String,
     /// The ranges in `xml` of the open elements' names.
     open: Vec<Range<usize>>,
@@ -62,6 +66,7 @@ impl<'a> Decoder<'_, 'a> {
             }
             record => {
                 let text = match record & !WITH_END {
+                    text::FLOAT if self.floats == Floats::Wide => text::wide(&mut self.cursor)?.into(),
                     text::FLOAT if self.is_in_float_item() => text::single(&mut self.cursor)?.into(),
                     record => self.text(record)?,
                 };

@@ -60,6 +60,11 @@ pub(super) fn single(cursor: &mut Cursor) -> Result<String, BodyDecodeError> {
     Ok(float(f32::from_le_bytes(cursor.array()?)))
 }
 
+/// Reads a [`FLOAT`] record with the digits of a `double`, which are exact for both types.
+pub(super) fn wide(cursor: &mut Cursor) -> Result<String, BodyDecodeError> {
+    Ok(float(f64::from(f32::from_le_bytes(cursor.array()?))))
+}
+
 /// Returns the one-letter prefix at this position in the alphabet.
 pub(super) fn prefix(number: u8) -> Result<&'static str, BodyDecodeError> {
     let number = usize::from(number);

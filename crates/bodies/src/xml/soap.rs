@@ -22,7 +22,7 @@ pub(crate) fn body(
     copies: &mut CopyBudget,
     options: &ReadOptions,
 ) -> Result<Vec<u8>, BodyDecodeError> {
-    let Some(body) = part(document, "Body") else { return malformed("its XML is not a SOAP envelope with a body") };
+    let body = body_element(document)?;
     match options.shape {
         JsonShape::Literal => render::soap_body(document, body, limit, &options.lists),
         JsonShape::Stable => stable::soap_body(document, body, limit, copies, &options.lists),
@@ -45,7 +45,11 @@ pub(crate) fn action(document: &Document) -> Option<String> {
     Some(document.text(action).ok()?.trim().to_owned())
 }
 
-fn part(document: &Document, name: &str) -> Option<usize> {
+pub(crate) fn body_element(document: &Document) -> Result<usize, BodyDecodeError> {
+    part(document, "Body").map_or_else(|| malformed("its XML is not a SOAP envelope with a body"), Ok)
+}
+
+pub(crate) fn part(document: &Document, name: &str) -> Option<usize> {
     let is_named = |element: usize, name: &str| local(document.name(element)) == name;
     document
         .elements(Document::ROOT)

@@ -30,19 +30,13 @@ impl<'f> Compiler<'f> {
             match child.kind() {
                 "sequence" => self.sequence(child, &mut class.members)?,
                 "choice" => class.members.extend(self.choice(child)?),
-                "attribute" => class.members.extend(self.attribute(child)?),
-                // A body that makes use of it fails, because JSON has no place for such content.
-                "anyAttribute" => {}
-                _ => return Err(child.unsupported()),
+                _ => self.attributes(child, &mut class.members, 0)?,
             }
         }
         if is_mixed && !class.members.iter().any(|member| matches!(member.place, Place::Text(_))) {
             class.members.push(text_member(self.string(), Occurs::Null));
         }
-        self.member_count += class.members.len();
-        if self.member_count > limits::NAMES {
-            return Err(source.invalid(format!("the schema has more than {} members", limits::NAMES)));
-        }
+        self.count_members(source, class.members.len())?;
         if let Some(special) = self.collection_or_time(source, &class)? {
             return Ok(special);
         }
@@ -52,6 +46,14 @@ impl<'f> Compiler<'f> {
         }
         index(&mut class);
         Ok(Content::Class(class))
+    }
+
+    fn count_members(&mut self, source: Source, count: usize) -> Result<(), InvalidSchema> {
+        self.member_count += count;
+        if self.member_count > limits::NAMES {
+            return Err(source.invalid(format!("the schema has more than {} members", limits::NAMES)));
+        }
+        Ok(())
     }
 
     fn string(&self) -> TypeId {
@@ -70,7 +72,9 @@ impl<'f> Compiler<'f> {
             Content::Class(class) => (Some(base), class.members.clone()),
             Content::Simple(simple) if simple.is_value_type() => (None, vec![text_member(base, Occurs::Required)]),
             Content::Simple(_) => (None, vec![text_member(base, Occurs::Null)]),
-            _ => return Err(extension.not_supported("the extension of a list or of xs:anyType")),
+            // HL7 declares a field of varying type in this way. Only its text has a form in JSON.
+            Content::Any => (None, vec![text_member(self.string(), Occurs::Null)]),
+            _ => return Err(extension.not_supported("the extension of a list")),
         };
         Ok(Class { base, members, ..Class::default() })
     }
@@ -141,6 +145,24 @@ impl<'f> Compiler<'f> {
         Ok(Some(Member { name: name.to_owned(), place, occurs, companion: None }))
     }
 
+    /// Adds an attribute, or those of a group. `depth` is the number of groups around it.
+    fn attributes(&mut self, source: Source<'f>, members: &mut Vec<Member>, depth: usize) -> Result<(), InvalidSchema> {
+        match source.kind() {
+            "attribute" => members.extend(self.attribute(source)?),
+            "attributeGroup" if depth > limits::DEPTH => return Err(source.invalid("the group contains itself")),
+            "attributeGroup" => {
+                let group = self.declaration(source)?;
+                // Groups that repeat each other expand exponentially.
+                self.count_members(source, group.node.children().count().div_ceil(2))?;
+                group.children().try_for_each(|child| self.attributes(child, members, depth + 1))?;
+            }
+            // A body that makes use of it fails, because JSON has no place for such content.
+            "anyAttribute" => {}
+            _ => return Err(source.unsupported()),
+        }
+        Ok(())
+    }
+
     fn attribute(&mut self, source: Source<'f>) -> Result<Option<Member>, InvalidSchema> {
         let reference = source.attribute("ref").map(|_| self.name_in(source, "ref")).transpose()?;
         let (attribute, default) = match reference {
@@ -158,6 +180,7 @@ impl<'f> Compiler<'f> {
                 (attribute, default)
             }
         };
+        let is_fixed = source.attribute("fixed").is_some();
         let simple = self.simple(attribute.type_id, 0)?;
         let simple = simple.ok_or_else(|| source.invalid("an attribute must have a simple type"))?;
         let occurs = match default {
@@ -165,7 +188,8 @@ impl<'f> Compiler<'f> {
             // `xsd.exe` calls an array required, although `XmlSerializer` leaves out one that is null.
             None if matches!(simple, Simple::List(_)) => Occurs::Null,
             None if source.attribute("use") == Some("required") => Occurs::Required,
-            None if simple.is_value_type() => Occurs::Optional,
+            // A class starts with the fixed value, which a null would replace.
+            None if is_fixed || simple.is_value_type() => Occurs::Optional,
             None => Occurs::Null,
         };
         let name = json_name(&attribute.name.local);
@@ -208,11 +232,15 @@ impl<'f> Compiler<'f> {
     }
 
     /// Adds the members in which a class for `XmlSerializer` keeps what its other members cannot show.
-    fn add_companions(&self, class: &mut Class, inherited: usize) {
+    pub(super) fn add_companions(&self, class: &mut Class, inherited: usize) {
         let names: HashSet<_> = class.members.iter().map(|member| member.name.clone()).collect();
+        let is_nullable = |simple: &Simple| !simple.is_value_type();
         for index in inherited..class.members.len() {
             let member = &class.members[index];
             let (suffix, place) = match (&member.place, &member.occurs) {
+                (Place::Attribute(attribute), _) if self.model.simple(attribute.type_id).is_some_and(is_nullable) => {
+                    continue;
+                }
                 (_, Occurs::Optional) if !class.is_data_contract => ("Specified", Place::Specified),
                 (Place::Element(choice), _) if self.needs_element_name(choice) => ("ElementName", Place::ElementName),
                 _ => continue,
@@ -325,7 +353,7 @@ fn json_name(local: &str) -> String {
 }
 
 /// Fills the tables of a class. A name that is in use gets a number, as from `xsd.exe`.
-fn index(class: &mut Class) {
+pub(super) fn index(class: &mut Class) {
     let mut buffer = String::new();
     let mut uses = HashMap::<String, usize>::new();
     for (index, member) in class.members.iter_mut().enumerate() {
