@@ -37,6 +37,7 @@ mod pilot;
 mod prefetch;
 mod pulling;
 mod read_only;
+mod recipes;
 mod refusal_exchange;
 mod relay;
 mod reload;

@@ -74,7 +74,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("address_untranslated", "tests/e2e/frameworks/addresses.rs"),
     ("header_lost", "tests/e2e/frameworks/addresses.rs"),
     ("body_unread", "tests/e2e/bodies.rs"),
-    ("body_incomplete", "tests/bridge/to_msmq/bodies.rs"),
+    ("body_incomplete", "tests/bridge/to_msmq/schemas.rs"),
     ("body_not_restored", "tests/bridge/to_msmq/bodies.rs"),
     ("charset_undeclared", "tests/bridge/to_msmq/bodies.rs"),
     ("text_not_ascii", "tests/bridge/to_msmq/bodies.rs"),

@@ -2,6 +2,8 @@
 
 use connector_api::{IncomingMessage, MESSAGE_TYPE, Value};
 use test_support::machine::FakeQueueManager;
+use test_support::oracles::bodies::{SERVICE_SCHEMA, SHOP_SCHEMA};
+use test_support::thread_log;
 
 use super::until;
 use crate::controlled::ControlledBridge;
@@ -79,4 +81,61 @@ async fn a_publisher_names_the_class_and_the_status_names_a_wrong_member() {
     }
     assert_eq!(machine.inbox.messages().len(), 3);
     bridge.stop().await;
+}
+
+#[tokio::test]
+async fn an_empty_object_fails_or_draws_a_warning_that_names_the_likely_reason() {
+    const REASON: &str = "System.Text.Json does without IncludeFields";
+    thread_log::install();
+    for (policy, event, sent) in [("set-aside", "delivery_refused", 1), ("pass", "body_incomplete", 2)] {
+        let mut machine = FakeQueueManager::new("win01");
+        machine.switch_on().await;
+        let keys = format!("body = 'xml'\nschema = 'shop.xsd'\nbody_policy = '{policy}'");
+        let setup = Setup::new("", &[("back", setup::route(&machine.queue("q"), "", &keys))]);
+        setup.write("shop.xsd", SCHEMA.replace("type=\"xs:int\"", "minOccurs=\"0\" type=\"xs:string\""));
+        setup.know(&[&machine]);
+        let bridge = setup.start().await;
+        for body in ["{}", r#"{"Id":"7"}"#] {
+            setup.system.put("out", IncomingMessage { kind: Some("Order".to_owned()), ..incoming(body) });
+        }
+        let messages = machine.wait_for(sent).await;
+        assert!(messages.iter().all(|message| message.properties.body.ends_with(b"</Order>")));
+        assert!(messages[sent - 1].properties.body.ends_with(b"<Id>7</Id></Order>"));
+        let [line] = &thread_log::take_lines(event)[..] else { panic!("not one {event}") };
+        assert!(line.contains(REASON), "{line}");
+        bridge.crash().await;
+    }
+}
+
+#[tokio::test]
+async fn a_reply_arrives_at_the_wcf_address_in_reply_to() {
+    thread_log::install();
+    for keys in ["", "schema = 'service.xsd'"] {
+        let mut machine = FakeQueueManager::new("win01");
+        machine.switch_on().await;
+        let to = format!("body = 'wcf'\nbody_policy = 'set-aside'\nwcf.action = 'http://tempuri.org/IOrders/'\n{keys}");
+        let setup = Setup::new("", &[("back", setup::route("{reply_to}", "", &to))]);
+        setup.write("service.xsd", SERVICE_SCHEMA);
+        setup.write("shop.xsd", SHOP_SCHEMA);
+        setup.know(&[&machine]);
+        let bridge = setup.start().await;
+        let reply = |address: &str| IncomingMessage {
+            reply_to: Some(address.to_owned()),
+            kind: Some("Ping".to_owned()),
+            ..incoming(if keys.is_empty() { r#"{"Ping":{}}"# } else { "{}" })
+        };
+        let address = "net.msmq://win01/private/replies";
+        let mut with_header = reply("net.msmq://localhost/private/replies");
+        with_header.headers.set("msmq-response-queue", Value::Text(machine.queue("replies")));
+        for delivery in [reply("replies"), reply(address), with_header] {
+            setup.system.put("out", delivery);
+        }
+        for message in machine.wait_for(2).await {
+            assert_eq!(message.destination().unwrap().to_string(), r"DIRECT=OS:win01\private$\replies");
+            assert!(String::from_utf8_lossy(&message.properties.body).contains(address), "{message:?}");
+        }
+        let [refusal] = &thread_log::take_lines("delivery_refused")[..] else { panic!("not one refusal") };
+        assert!(refusal.contains("no destination") && !refusal.contains("its body"), "{refusal}");
+        bridge.crash().await;
+    }
 }

@@ -30,7 +30,7 @@ fn promise(site: &Site, setup: &Setup) -> String {
 fn wcf_recipe() -> String {
     let page = std::fs::read_to_string("docs/recipes.md").unwrap();
     let recipe = page.split_once("### A WCF client").unwrap().1.split_once("[from]").unwrap().1;
-    recipe.split_once("[to]").unwrap().0.replace("transactional = true", "")
+    recipe.split_once("```").unwrap().0.replace("transactional = true", "")
 }
 
 #[test]

@@ -8,6 +8,10 @@ use super::{ConfigFiles, MAIN, ROUTE};
 
 const BACK: &str = "[from]\nconnector = 'rabbit'\nqueue = 'q'\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\q'\n";
 const JSON: &str = "body = 'json'\nschema = 'order.xsd'";
+const WCF: &str = "body = 'wcf'\nschema = 'service.xsd'";
+const SERVICE: &str = r#"<schema xmlns="http://www.w3.org/2001/XMLSchema" targetNamespace="http://tempuri.org/">
+  <element name="Ping"><complexType/></element>
+</schema>"#;
 const ORDER: &str = r#"<xs:schema xmlns:xs="http://www.w3.org/2001/XMLSchema" xmlns:p="urn:people">
   <xs:import namespace="urn:people"/>
   <xs:element name="Order" type="p:Address"/>
@@ -18,7 +22,11 @@ const PEOPLE: &str = r#"<schema xmlns="http://www.w3.org/2001/XMLSchema" targetN
 
 fn files(route: &str, keys: &str) -> ConfigFiles {
     let files = ConfigFiles::new(MAIN).with("routes/r.toml", &format!("{route}{keys}\n"));
-    files.with("order.xsd", ORDER).with("People.XSD", PEOPLE).with("unrelated.xsd", "no schema")
+    files
+        .with("order.xsd", ORDER)
+        .with("People.XSD", PEOPLE)
+        .with("service.xsd", SERVICE)
+        .with("unrelated.xsd", "no schema")
 }
 
 fn load(files: &ConfigFiles) -> Result<Settings, String> {
@@ -33,6 +41,21 @@ fn the_summary_names_the_classes_and_a_backup_gets_the_imported_files() {
         let named: Vec<_> = settings.named_files.iter().map(|file| file.path.clone()).collect();
         assert_eq!(named, ["order.xsd", "People.XSD"].map(|name| files.dir.path().join(name)));
     }
+}
+
+#[test]
+fn the_summary_says_which_reader_a_schema_is_for() {
+    let contract = r#"<schema xmlns="http://www.w3.org/2001/XMLSchema" xmlns:s="http://schemas.datacontract.org/2004/07/Shop"
+        targetNamespace="http://schemas.datacontract.org/2004/07/Shop">
+      <complexType name="Order"/><element name="Order" nillable="true" type="s:Order"/>
+    </schema>"#;
+    let summary = |files: &ConfigFiles| load(files).unwrap().summary().to_string();
+    let xml = files(BACK, "body = 'xml'\nschema = 'order.xsd'");
+    assert!(!summary(&xml).contains("xsd.exe"));
+    assert!(
+        summary(&xml.with("order.xsd", contract)).contains("for XmlMessageFormatter export the schema with xsd.exe")
+    );
+    assert!(summary(&files(BACK, WCF)).contains("a call of a WCF service by the schema service.xsd (Ping)"));
 }
 
 /// A reload restarts the routes whose options differ.
@@ -54,15 +77,17 @@ fn each_mistake_is_named() {
     };
     for (files, expected) in [
         (files(ROUTE, "schema = 'order.xsd'"), "to.schema: needs to.body = \"json\""),
-        (files(BACK, "body = 'wcf'\nschema = 'order.xsd'"), "to.schema: needs to.body = \"xml\""),
+        (files(BACK, "body = 'wcf'\nschema = 'order.xsd'"), "to.schema: it has no operation of a service; export"),
+        (files(BACK, "body = 'xml-string'\nschema = 'order.xsd'"), "to.schema: needs to.body = \"xml\" or \"wcf\""),
+        (files(BACK, &format!("{WCF}\nwcf.data_namespace = 'Shop'")), "to.wcf.data_namespace: to.schema decides"),
         (files(ROUTE, &format!("{JSON}\nlists = ['a/b']")), "to.lists: to.schema decides"),
         (files(ROUTE, "type = '{body_class}'"), "to.type: {body_class} needs to.schema"),
         (files(ROUTE, "routing_key = '{body_class}'"), "to.routing_key: {body_class} needs to.schema"),
         (without("order.xsd"), "order.xsd does not exist"),
         (without("People.XSD"), "order.xsd, line 2: no .xsd file in the same folder has the imported namespace"),
         (
-            files(ROUTE, JSON).with("People.XSD", &PEOPLE.replace("complexType", "group")),
-            "People.XSD, line 2: xs:group",
+            files(ROUTE, JSON).with("People.XSD", &PEOPLE.replace("complexType", "notation")),
+            "People.XSD, line 2: xs:notation",
         ),
         (files(ROUTE, JSON).with("order.xsd", &" ".repeat(5 << 20)), "is larger than the limit of 4 MiB"),
     ] {

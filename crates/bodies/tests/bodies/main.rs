@@ -11,6 +11,7 @@ mod manual;
 mod memory;
 mod mono;
 mod schema;
+mod schema_calls;
 mod text;
 mod wcf;
 mod writing;

@@ -6,14 +6,14 @@ use test_support::oracles::bodies::SHOP_SCHEMA;
 
 const XSI: &str = r#"xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance""#;
 
-fn parse(files: &[&str]) -> Result<Schema, String> {
+pub(super) fn parse(files: &[&str]) -> Result<Schema, String> {
     let files: Vec<_> =
         files.iter().zip('a'..).map(|(text, name)| (format!("{name}.xsd"), text.as_bytes().into())).collect();
     Schema::parse(&files).map_err(|invalid| invalid.to_string())
 }
 
 /// Returns a schema whose content begins in line 2.
-fn xsd(attributes: &str, content: &str) -> String {
+pub(super) fn xsd(attributes: &str, content: &str) -> String {
     format!("<xs:schema xmlns:xs='http://www.w3.org/2001/XMLSchema' {attributes}>\n{content}</xs:schema>")
 }
 
@@ -214,7 +214,7 @@ fn what_the_tools_do_not_write_is_refused_with_its_line() {
         (class("<xs:sequence maxOccurs='2'><xs:element name='b'/></xs:sequence>"), "repeated xs:sequence"),
         (class("<xs:complexContent><xs:restriction base='b'/></xs:complexContent>"), "xs:restriction"),
         (class("<xs:attribute name='b' type='xs:int' default='x'/>"), "the default \"x\""),
-        (xsd("", "<xs:include schemaLocation='b.xsd'/>"), "line 2: xs:include"),
+        (xsd("", "<xs:redefine schemaLocation='b.xsd'/>"), "line 2: xs:redefine"),
         (xsd("", "<xs:element name='a' substitutionGroup='b'/>"), "substitutionGroup"),
         (xsd("", "<xs:element name='a'><xs:key name='k'/></xs:element>"), "xs:key"),
         (xsd("", "<xs:simpleType name='t'><xs:union/></xs:simpleType>"), "xs:union"),
@@ -248,6 +248,166 @@ fn an_import_is_found_by_its_namespace_and_among_several_by_its_file_name() {
     assert_eq!(classes(&[&main(""), &class(""), &one, &one]).unwrap(), "b");
     assert!(classes(&[&main(""), &one, &other]).unwrap_err().contains("both b.xsd and c.xsd have the namespace"));
     assert_eq!(parse(&[&main(r"schemaLocation='..\old\C.xsd'"), &one, &other]).unwrap().files(), ["a.xsd", "c.xsd"]);
+}
+
+#[test]
+fn included_files_form_one_schema_as_those_of_hl7_do() {
+    let namespace = "targetNamespace='urn:hl7' xmlns='urn:hl7' elementFormDefault='qualified'";
+    let message = "<xs:include schemaLocation='../common/B.XSD'/><xs:element name='ORU' type='ORU.CONTENT'/>
+        <xs:complexType name='ORU.CONTENT'><xs:sequence><xs:element ref='OBX.3'/><xs:element ref='OBX.5'/></xs:sequence>
+        </xs:complexType>";
+    let fields = "<xs:include schemaLocation='a.xsd'/><xs:include schemaLocation='c.xsd'/>
+        <xs:group name='unused'><xs:all/></xs:group>
+        <xs:attributeGroup name='item'><xs:attribute name='Item' type='xs:string' fixed='571'/></xs:attributeGroup>
+        <xs:element name='OBX.3'><xs:complexType><xs:simpleContent>
+            <xs:extension base='ST'><xs:attributeGroup ref='item'/></xs:extension>
+        </xs:simpleContent></xs:complexType></xs:element>
+        <xs:element name='OBX.5' type='varies'/>";
+    // This file has no namespace, so it takes that of the others.
+    let types = "<xs:simpleType name='Text'><xs:restriction base='xs:string'/></xs:simpleType>
+        <xs:simpleType name='ST'><xs:restriction base='Text'/></xs:simpleType>
+        <xs:complexType name='varies'><xs:complexContent><xs:extension base='xs:anyType'/></xs:complexContent>
+        </xs:complexType>";
+    let other_message = xsd(namespace, "<xs:element name='ORU'/>");
+    let schema = parse(&[&xsd(namespace, message), &xsd(namespace, fields), &xsd("", types), &other_message]).unwrap();
+    assert_eq!(schema.files(), ["a.xsd", "b.xsd", "c.xsd"]);
+
+    for (item, member) in [("", ""), (" Item=\"571\"", r#""Item":"571","#)] {
+        let result = format!("<ORU xmlns=\"urn:hl7\"><OBX.3{item}>Hb</OBX.3><OBX.5>13.2</OBX.5></ORU>");
+        let converted = json(&schema, &result).unwrap();
+        assert_eq!(converted, format!(r#"{{"OBX.3":{{{member}"Value":"Hb"}},"OBX.5":{{"Value":"13.2"}}}}"#));
+        assert_eq!(xml(&schema, &converted).unwrap(), result);
+        let named = schema.to_xml(converted.as_bytes(), None, &["ORU.CONTENT".to_owned()]).unwrap();
+        assert_eq!(named.class, "ORU.CONTENT");
+    }
+}
+
+#[test]
+fn an_include_that_cannot_be_followed_names_the_cause() {
+    let include = "<xs:include schemaLocation='b.xsd'/>";
+    let main = xsd("targetNamespace='urn:a'", &format!("{include}<xs:import namespace='urn:c'/>"));
+    let second = xsd("targetNamespace='urn:c'", include);
+    let only = xsd("", include);
+    for (files, expected) in [
+        (vec![&only], "a.xsd, line 2: the included file \"b.xsd\" is not among"),
+        (vec![&only, &xsd("", "<a>")], "b.xsd: its XML is invalid"),
+        (vec![&only, &xsd("targetNamespace='urn:b'", "")], "b.xsd has another targetNamespace"),
+        (vec![&main, &xsd("", ""), &second], "c.xsd, line 2: b.xsd is used in two namespaces"),
+    ] {
+        let why = parse(&files.iter().map(|file| file.as_str()).collect::<Vec<_>>()).unwrap_err();
+        assert!(why.contains(expected), "{expected}: {why}");
+    }
+}
+
+#[test]
+fn attribute_groups_cannot_expand_without_limit() {
+    let with_groups = |groups: String| {
+        let user = "<xs:element name='a'><xs:complexType><xs:attributeGroup ref='g0'/></xs:complexType></xs:element>";
+        parse(&[&xsd("", &format!("{user}{groups}"))]).unwrap_err()
+    };
+    let group = |own: usize, next: usize| {
+        format!(
+            "<xs:attributeGroup name='g{own}'>{0}{0}</xs:attributeGroup>",
+            format_args!("<xs:attributeGroup ref='g{next}'/>")
+        )
+    };
+    assert!(with_groups(group(0, 0)).contains("contains itself"));
+    let doubling = (0..60).map(|own| group(own, own + 1)).chain(["<xs:attributeGroup name='g60'/>".to_owned()]);
+    assert!(with_groups(doubling.collect()).contains("more than 200000 members"));
+}
+
+#[test]
+fn a_time_that_dotnet_framework_does_not_write_is_its_default() {
+    let order = "<xs:element name='a'><xs:complexType><xs:sequence>
+        <xs:element name='Wait' type='TimeSpan'/><xs:element name='Due' type='DateTimeOffset'/>
+        </xs:sequence></xs:complexType></xs:element>";
+    let types = "<xs:complexType name='TimeSpan'/><xs:complexType name='DateTimeOffset'/>";
+    let schema = parse(&[&xsd("", &format!("{order}{types}"))]).unwrap();
+    let defaults = r#"{"Wait":"00:00:00","Due":"0001-01-01T00:00:00+00:00"}"#;
+    assert_eq!(json(&schema, "<a><Wait/><Due/></a>").unwrap(), defaults);
+    for published in [defaults, r#"{"Wait":{},"Due":{}}"#] {
+        assert_eq!(xml(&schema, published).unwrap(), "<a><Wait></Wait><Due></Due></a>");
+    }
+    for (member, value) in [("Wait", r#""00:00:00""#), ("Due", "0001")] {
+        let published = defaults.replacen(value, &value.replace("00:00:00", "00:05:00").replace("0001", "2030"), 1);
+        let why = xml(&schema, &published).unwrap_err();
+        assert!(why.starts_with(&format!("a.{member} has a value, but the XmlSerializer of .NET Framework")), "{why}");
+    }
+}
+
+/// A class with nothing but strings, one of them within a second class, and an optional enumeration.
+fn lenient() -> Schema {
+    let optional = "minOccurs='0' maxOccurs='1'";
+    let content = format!(
+        "<xs:element name='Order' type='Order'/>
+        <xs:complexType name='Order'><xs:sequence>
+            <xs:element {optional} name='Item' type='xs:string'/><xs:element {optional} name='To' type='Address'/>
+            <xs:element {optional} name='State' type='State'/><xs:element {optional} name='Mark' type='Mark'/>
+        </xs:sequence></xs:complexType>
+        <xs:complexType name='Address'><xs:attribute name='Town' type='xs:string'/></xs:complexType>
+        <xs:complexType name='Mark'/>
+        <xs:simpleType name='State'>
+            <xs:restriction base='xs:string'><xs:enumeration value='Open'/><xs:enumeration value='Paid'/></xs:restriction>
+        </xs:simpleType>"
+    );
+    parse(&[&xsd("", &content)]).unwrap()
+}
+
+#[test]
+fn a_value_that_the_publisher_has_probably_meant_draws_a_warning() {
+    for (published, warning, is_empty) in [
+        ("{}", Some("the class Order has members; the publisher has probably left out the fields"), true),
+        (r#"{"$type":"Order","Other":null}"#, Some("the class Order has members"), true),
+        (r#"{"To":{}}"#, Some("the class Address has members"), true),
+        (r#"{"Item":"Tea","To":{}}"#, Some("the class Address has members"), false),
+        (r#"{"State":"Paid","StateSpecified":false}"#, Some("State has a value, although it is not marked"), false),
+        (r#"{"State":2,"StateSpecified":false}"#, Some("State has a value"), false),
+        (r#"{"State":"Open","StateSpecified":false}"#, None, false),
+        (r#"{"State":0,"StateSpecified":false}"#, None, false),
+        (r#"{"Item":null}"#, None, false),
+        (r#"{"Mark":{}}"#, None, false),
+    ] {
+        let converted = lenient().to_xml(published.as_bytes(), None, &[]).unwrap();
+        assert_eq!((converted.warning.is_some(), converted.is_empty), (warning.is_some(), is_empty), "{published}");
+        assert!(converted.warning.unwrap_or_default().contains(warning.unwrap_or_default()), "{published}");
+    }
+    let why = xml(&shop(), "{}").unwrap_err();
+    assert!(why.starts_with("Order.Id is missing; the publisher has probably left out the fields"), "{why}");
+}
+
+#[test]
+fn a_body_for_the_other_serializer_names_the_other_tool() {
+    let namespace = "http://schemas.datacontract.org/2004/07/Shop";
+    let order = "<xs:complexType name='Order'/><xs:element name='Order' nillable='true' type='tns:Order'/>";
+    let contract = parse(&[&xsd(&format!("targetNamespace='{namespace}' xmlns:tns='{namespace}'"), order)]).unwrap();
+    for body in ["<Order/>", "<Renamed/>"] {
+        assert!(json(&contract, body).unwrap_err().contains("XmlMessageFormatter, export the schema with xsd.exe"));
+    }
+    let why = json(&shop(), &format!("<Order xmlns='{namespace}'/>")).unwrap_err();
+    assert!(why.contains("DataContractSerializer, export the schema with svcutil /dconly"), "{why}");
+}
+
+#[test]
+fn a_publisher_can_name_an_array_a_generic_class_or_a_derived_class() {
+    let list = "<xs:sequence><xs:element name='a' minOccurs='0' maxOccurs='unbounded' type='xs:int'/></xs:sequence>";
+    let roots = [("ArrayOfOrder", list), ("ArrayOfInt", list), ("PageOfOrderSaTnBy87", ""), ("PageOfLine", "")];
+    let roots = roots.map(|(name, content)| {
+        format!("<xs:element name='{name}' type='{name}'/><xs:complexType name='{name}'>{content}</xs:complexType>")
+    });
+    let roots = format!("{}<xs:element name='Line' type='Line'/></xs:schema>", roots.concat());
+    let schema = parse(&[&SHOP_SCHEMA.replace("</xs:schema>", &roots)]).unwrap();
+    let convert = |name: &str, json: &str| schema.to_xml(json.as_bytes(), None, &[name.to_owned()]).unwrap();
+    for (name, json, class) in [
+        ("Shop.Order[], Shop", "[]", "ArrayOfOrder"),
+        ("urn:message:Shop:Order[]", "[]", "ArrayOfOrder"),
+        ("System.Collections.Generic.List`1[[Shop.Order, Shop]], mscorlib", "[]", "ArrayOfOrder"),
+        ("Shop.Page`1[[Shop.Order, Shop, Version=1.0.0.0]], Shop", "{}", "PageOfOrderSaTnBy87"),
+        ("urn:message:Shop:Page[[Shop:Line]]", "{}", "PageOfLine"),
+    ] {
+        assert_eq!(convert(name, json).class, class, "{name}");
+    }
+    // Its members alone would make it a line.
+    assert!(String::from_utf8(convert("Shop.Gift, Shop", r#"{"Count":1}"#).body).unwrap().contains("type=\"Gift\""));
 }
 
 #[test]

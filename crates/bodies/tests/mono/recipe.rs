@@ -1,8 +1,6 @@
 //! The guide's recipe, with the schema that Mono's `xsd` exports from its classes.
 
 use std::fs;
-use std::path::Path;
-use std::process::Command;
 
 use msmq_bodies::Schema;
 use testkit::Mono;
@@ -23,8 +21,7 @@ fn the_recipe_for_json_is_true() {
     )
     .unwrap();
     mono.compile(&source, &[], &program).unwrap();
-    let mut xsd = Command::new(Path::new(mono.command(&program).get_program()).with_file_name("xsd"));
-    let output = xsd.args(["Shop.exe", "/type:Shop.Order"]).current_dir(folder.path()).output().unwrap();
+    let output = mono.xsd().args(["Shop.exe", "/type:Shop.Order"]).current_dir(folder.path()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 
     let name = "schema.xsd";
@@ -35,6 +32,6 @@ fn the_recipe_for_json_is_true() {
     assert_eq!(schema.to_json(xml.as_bytes(), 0, None).unwrap().body, json.as_bytes());
     let written = schema.to_xml(json.to_lowercase().replace("tea", "Tea").as_bytes(), None, &[]).unwrap().body;
     assert!(written.ends_with(xml.strip_prefix("<Order").unwrap().as_bytes()));
-    let mismatch = schema.to_xml(br#"{"Id":7,"Lines":[{}]}"#, None, &[]).unwrap_err();
+    let mismatch = schema.to_xml(br#"{"Id":7,"Lines":[{"Item":"Tea"}]}"#, None, &[]).unwrap_err();
     assert!(PAGE.contains(&format!("`{mismatch}`")), "{mismatch}");
 }

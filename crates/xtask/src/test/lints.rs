@@ -29,8 +29,9 @@ const PYTHON_SCRIPTS: [&str; 7] = [
 ];
 
 /// The name and folder of each project that `dotnet format` checks.
-const CSHARP_PROJECTS: [(&str, &str); 5] = [
+const CSHARP_PROJECTS: [(&str, &str); 6] = [
     ("orders", "examples/dotnet"),
+    ("recipes", "tests/e2e/recipes"),
     ("schemas", "tests/e2e/schemas"),
     ("readers", "tests/e2e/text_readers"),
     ("transparent", TRANSPARENT_EXAMPLES),

@@ -23,6 +23,7 @@ pub fn bodies(input: &[u8]) {
     documents(body);
     transcoding(body, code_page);
     schemas(body, body_type);
+    calls(body);
 }
 
 /// A schema with the constructs that `xsd.exe` writes most.
@@ -59,6 +60,45 @@ pub const SHOP_SCHEMA: &str = r#"<xs:schema xmlns:xs="http://www.w3.org/2001/XML
     </xs:extension></xs:complexContent>
   </xs:complexType>
 </xs:schema>"#;
+
+/// The operations of a WCF service that takes the classes of [`SHOP_SCHEMA`], as `svcutil` writes them.
+pub const SERVICE_SCHEMA: &str = r#"<xs:schema xmlns:xs="http://www.w3.org/2001/XMLSchema"
+    targetNamespace="http://tempuri.org/" elementFormDefault="qualified">
+  <xs:import/>
+  <xs:element name="Place"><xs:complexType><xs:sequence>
+    <xs:element minOccurs="0" name="order" nillable="true" type="Order"/>
+  </xs:sequence></xs:complexType></xs:element>
+  <xs:element name="Cancel"><xs:complexType><xs:sequence>
+    <xs:element minOccurs="0" name="order" nillable="true" type="Order"/>
+  </xs:sequence></xs:complexType></xs:element>
+  <xs:element name="Keep"><xs:complexType><xs:sequence>
+    <xs:element minOccurs="0" name="line" nillable="true" type="Line"/>
+  </xs:sequence></xs:complexType></xs:element>
+  <xs:element name="Weigh"><xs:complexType><xs:sequence>
+    <xs:element minOccurs="0" name="id" type="xs:int"/>
+    <xs:element minOccurs="0" name="net" type="xs:float"/>
+    <xs:element minOccurs="0" name="gross" type="xs:double"/>
+  </xs:sequence></xs:complexType></xs:element>
+  <xs:element name="Ping"><xs:complexType><xs:sequence/></xs:complexType></xs:element>
+  <xs:element name="Tenant" nillable="true" type="xs:string"/>
+</xs:schema>"#;
+
+/// The input is a call for [`SERVICE_SCHEMA`], or the JSON of one.
+fn calls(input: &[u8]) {
+    static SERVICE: LazyLock<Schema> = LazyLock::new(|| {
+        let files = [("service.xsd".to_owned(), SERVICE_SCHEMA.into()), ("shop.xsd".to_owned(), SHOP_SCHEMA.into())];
+        Schema::parse(&files).expect("a schema")
+    });
+    convert_by(&SERVICE, input, 0);
+    let mut options = WcfOptions::default();
+    options.action = Some("http://tempuri.org/IOrders/Place".to_owned());
+    options.address = Some("net.msmq://win01/private/orders".to_owned());
+    options.session = true;
+    if let Ok(call) = SERVICE.to_wcf(input, None, &[], &options) {
+        assert_readable(&call.body, OutputFormat::Text);
+        convert_by(&SERVICE, &call.body, 0);
+    }
+}
 
 /// The input is a body for [`SHOP_SCHEMA`]. If it has a NUL, it is also a schema, followed by a body for that.
 fn schemas(input: &[u8], body_type: u32) {

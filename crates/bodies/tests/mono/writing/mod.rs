@@ -20,8 +20,9 @@ fn received(bodies: &[(&str, &[u8])]) -> Option<Vec<String>> {
     // The bytes are kept instead of the file, because nothing would remove a static's folder.
     let compiled = PROGRAM.get_or_init(|| {
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/Readers.cs");
+        let transport = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/IdleTransport.cs");
         let libraries = ["System.Messaging", "System.ServiceModel", "System.Runtime.Serialization"];
-        mono.compile(source.as_ref(), &libraries, &program).unwrap();
+        mono.compile_all(&[source.as_ref(), transport.as_ref()], &libraries, &program).unwrap();
         fs::read(&program).unwrap()
     });
     fs::write(&program, compiled).unwrap();
