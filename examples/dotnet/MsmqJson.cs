@@ -44,6 +44,7 @@ public static class MsmqJson
     static JsonSerializerOptions Use(JsonSerializerOptions options, Assembly[] assemblies, Action<JsonTypeInfo> addMembers, Func<Type, string> nameOf)
     {
         options.NumberHandling |= JsonNumberHandling.AllowNamedFloatingPointLiterals;
+        options.Converters.Insert(0, new PlainDictionaries());
         options.TypeInfoResolver = (options.TypeInfoResolver ?? new DefaultJsonTypeInfoResolver()).WithAddedModifier(info =>
         {
             if (info.Kind != JsonTypeInfoKind.Object || !assemblies.Contains(info.Type.Assembly)) return;
@@ -152,6 +153,14 @@ public static class MsmqJson
     static bool IsList(Type type) => IsCollection(type) && !type.IsArray;
     static string SourceName(MemberInfo member) => Regex.Replace(member.Name, "^<(.+)>k__BackingField$", "$1");
     static string Or(string? given, string fallback) => string.IsNullOrEmpty(given) ? fallback : given;
+
+    // MassTransit's converter ignores the case of keys, and cannot fill a read-only dictionary. Its headers still need it.
+    sealed class PlainDictionaries : JsonConverterFactory
+    {
+        public override bool CanConvert(Type type) => type.GenericTypeArguments is [var key, var value] && key == typeof(string)
+            && value != typeof(object) && type.IsAssignableFrom(typeof(Dictionary<,>).MakeGenericType(key, value));
+        public override JsonConverter CreateConverter(Type type, JsonSerializerOptions options) => JsonSerializerOptions.Default.GetConverter(type);
+    }
 
     sealed class XmlEnumNames(Type type) : JsonNamingPolicy
     {

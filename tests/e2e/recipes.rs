@@ -79,13 +79,10 @@ struct Programs {
 impl Programs {
     fn build(mono: Mono, dotnet: PathBuf) -> Self {
         let service = DotnetProgram::build(dotnet, "tests/e2e/recipes", "Shop");
-        let sources = [
-            "tests/e2e/recipes/Classes.cs",
-            "tests/e2e/recipes/OldProgram.cs",
-            "crates/bodies/tests/fixtures/IdleTransport.cs",
-        ];
+        // The compiler reads the names of the sources from this file.
+        let sources = Path::new("@tests/e2e/recipes/OldProgram.rsp");
         let libraries = ["System.Messaging", "System.ServiceModel", "System.Runtime.Serialization"];
-        mono.compile_all(&sources.map(Path::new), &libraries, &service.folder().join("Shop.exe")).unwrap();
+        mono.compile(sources, &libraries, &service.folder().join("Shop.exe")).unwrap();
         Self { mono, service }
     }
 
@@ -107,7 +104,7 @@ impl Programs {
         fs::create_dir(&folder).unwrap();
         if recipe.text.contains("`xsd.exe") {
             let types = ["Order", "Order[]", "Page`1[Shop.Order]", "Refund", "Line[]"];
-            let mut xsd = self.mono.xsd();
+            let mut xsd = Command::new(Path::new(self.old("", recipe).get_program()).with_file_name("xsd"));
             stdout(xsd.arg("../Shop.exe").args(types.map(|name| format!("/type:Shop.{name}"))).current_dir(&folder));
         } else if let Some(name) = recipe.schema() {
             let main = lines(self.old("export", recipe).current_dir(&folder)).remove(0);

@@ -23,19 +23,9 @@ impl Mono {
 
     /// Compiles one file, with references to these assemblies.
     pub fn compile(&self, source: &Path, assemblies: &[&str], program: &Path) -> Result<(), TestkitError> {
-        self.compile_all(&[source], assemblies, program)
-    }
-
-    /// Like [`Self::compile`], for several files.
-    pub fn compile_all(&self, sources: &[&Path], assemblies: &[&str], program: &Path) -> Result<(), TestkitError> {
         let mut compiler = Command::new(self.programs.join("mcs"));
         compiler.args(assemblies.iter().map(|assembly| format!("-r:{assembly}")));
-        run(compiler.arg(format!("-out:{}", program.display())).args(sources)).map(drop)
-    }
-
-    /// Returns the command that exports schemas as `xsd.exe` does.
-    pub fn xsd(&self) -> Command {
-        Command::new(self.programs.join("xsd"))
+        run(compiler.arg(format!("-out:{}", program.display())).arg(source)).map(drop)
     }
 
     /// Returns the command that runs a compiled program.

@@ -438,8 +438,8 @@ impl<'m, 'a> Writer<'m, 'a> {
     /// Handles a member whose `…Specified` is false. `XmlSerializer` would drop its value, and a service easily forgets
     /// to set the flag.
     fn unspecified(&mut self, member: &Member, value: usize) -> Result<(), Failure> {
-        let model = self.model;
         const PROBLEM: &str = "has a value, although it is not marked Specified";
+        let model = self.model;
         let Some(simple) = member.type_id().and_then(|type_id| model.simple(type_id)) else { return Ok(()) };
         let Simple::Enumeration(names) = simple else {
             return if is_zero(&self.simple(simple, value)?) { Ok(()) } else { Err(Failure::new(PROBLEM)) };

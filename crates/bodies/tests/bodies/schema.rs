@@ -266,6 +266,8 @@ fn included_files_form_one_schema_as_those_of_hl7_do() {
     // This file has no namespace, so it takes that of the others.
     let types = "<xs:simpleType name='Text'><xs:restriction base='xs:string'/></xs:simpleType>
         <xs:simpleType name='ST'><xs:restriction base='Text'/></xs:simpleType>
+        <xs:complexType name='unused'><xs:complexContent><xs:restriction base='xs:anyType'/></xs:complexContent>
+        </xs:complexType>
         <xs:complexType name='varies'><xs:complexContent><xs:extension base='xs:anyType'/></xs:complexContent>
         </xs:complexType>";
     let other_message = xsd(namespace, "<xs:element name='ORU'/>");

@@ -1,6 +1,8 @@
 //! The guide's recipe, with the schema that Mono's `xsd` exports from its classes.
 
 use std::fs;
+use std::path::Path;
+use std::process::Command;
 
 use msmq_bodies::Schema;
 use testkit::Mono;
@@ -21,7 +23,8 @@ fn the_recipe_for_json_is_true() {
     )
     .unwrap();
     mono.compile(&source, &[], &program).unwrap();
-    let output = mono.xsd().args(["Shop.exe", "/type:Shop.Order"]).current_dir(folder.path()).output().unwrap();
+    let mut xsd = Command::new(Path::new(mono.command(&program).get_program()).with_file_name("xsd"));
+    let output = xsd.args(["Shop.exe", "/type:Shop.Order"]).current_dir(folder.path()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 
     let name = "schema.xsd";

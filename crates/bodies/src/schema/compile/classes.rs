@@ -62,10 +62,13 @@ impl<'f> Compiler<'f> {
 
     /// Returns a class with the members that an `xs:extension` inherits.
     fn inherit(&mut self, extension: Source<'f>, depth: usize) -> Result<Class, InvalidSchema> {
-        if extension.kind() != "extension" {
-            return Err(extension.unsupported());
+        let name = self.name_in(extension, "base")?;
+        match extension.kind() {
+            "extension" => {}
+            // This is the long form of a type without a base.
+            "restriction" if self.model.named(name.namespace, &name.local) == Some(ANY) => return Ok(Class::default()),
+            _ => return Err(extension.unsupported()),
         }
-        extension.required("base")?;
         let base = self.type_of(extension, "base")?.unwrap_or(ANY);
         self.define(base, depth + 1)?;
         let (base, members) = match self.model.content(base) {

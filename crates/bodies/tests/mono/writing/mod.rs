@@ -19,10 +19,10 @@ fn received(bodies: &[(&str, &[u8])]) -> Option<Vec<String>> {
     let [program, input]: [PathBuf; 2] = ["readers.exe", "input"].map(|name| folder.path().join(name));
     // The bytes are kept instead of the file, because nothing would remove a static's folder.
     let compiled = PROGRAM.get_or_init(|| {
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/Readers.cs");
-        let transport = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/IdleTransport.cs");
+        // The compiler expands the pattern to the readers and their transport.
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/Readers*.cs");
         let libraries = ["System.Messaging", "System.ServiceModel", "System.Runtime.Serialization"];
-        mono.compile_all(&[source.as_ref(), transport.as_ref()], &libraries, &program).unwrap();
+        mono.compile(source.as_ref(), &libraries, &program).unwrap();
         fs::read(&program).unwrap()
     });
     fs::write(&program, compiled).unwrap();
