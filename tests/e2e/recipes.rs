@@ -103,7 +103,7 @@ impl Programs {
         let folder = self.service.folder().join(&recipe.name);
         fs::create_dir(&folder).unwrap();
         if recipe.text.contains("`xsd.exe") {
-            let types = ["Order", "Order[]", "Page`1[Shop.Order]", "Refund", "Line[]"];
+            let types = ["Order", "Order[]", "Page`1[Shop.Order]", "Invoice", "Refund", "Line[]"];
             let mut xsd = Command::new(Path::new(self.old("", recipe).get_program()).with_file_name("xsd"));
             stdout(xsd.arg("../Shop.exe").args(types.map(|name| format!("/type:Shop.{name}"))).current_dir(&folder));
         } else if let Some(name) = recipe.schema() {

@@ -88,6 +88,23 @@ namespace Shop
         public override string ToString() { return _text + _stock.Count; }
     }
 
+    [Serializable, DataContract]
+    public abstract class Document { [DataMember] public abstract int Number { get; set; } }
+
+    // It keeps its date as text, in the way of each serializer.
+    [Serializable, DataContract]
+    public class Invoice : Document
+    {
+        [DataMember] string _day;
+        [NonSerialized, XmlIgnore] public DateTime? Day;
+        [DataMember, XmlIgnore] public List<KeyValuePair<string, int>> Rates;
+        [DataMember] public override int Number { get; set; }
+        public string DayText { get { return _day; } set { _day = value.Trim(); Parse(default(StreamingContext)); } }
+        public int Year { get { return Day.HasValue ? Day.Value.Year : 0; } set { if (value == 0) throw new FormatException(); } }
+        public bool ShouldSerializeYear() { return Day.HasValue; }
+        [OnDeserialized] void Parse(StreamingContext context) { if (_day != null) Day = DateTime.Parse(_day); }
+    }
+
     // The name of an operation, with its parameters.
     public class Call
     {
@@ -100,7 +117,9 @@ namespace Shop
     {
         public static object[] Of(string formatter)
         {
-            object[] common = { Rich(), Plain(), new[] { Rich(), Plain() }, Page() };
+            var invoice = new Invoice { Number = 3, DayText = "2030-01-02" };
+            if (formatter != "XmlMessageFormatter") invoice.Rates = new Dictionary<string, int> { { "tea", 7 } }.ToList();
+            object[] common = { Rich(), Plain(), new[] { Rich(), Plain() }, Page(), invoice, new Invoice() };
             var refund = new Refund { Reason = "cold" };
             switch (formatter)
             {

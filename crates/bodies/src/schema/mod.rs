@@ -101,7 +101,14 @@ impl Schema {
         let options = crate::ReadOptions { code_page, ..Default::default() };
         let converted = if activex::is_self_describing(body_type) || nrbf::is_binary(body) {
             let text = crate::read_with(body, body_type, OutputFormat::Text, &options);
-            text.map_err(Failure::from).and_then(|text| self.xml_to_json(&text.decoded.body, None))
+            match text {
+                Ok(text) => self.xml_to_json(&text.decoded.body, None),
+                Err(BodyDecodeError::Unsupported(_)) if nrbf::is_binary(body) => {
+                    let failure = Failure::new("is an object from BinaryMessageFormatter, which has no XML schema");
+                    Err(failure.advising("replace to.schema with shape = \"stable\""))
+                }
+                Err(error) => Err(error.into()),
+            }
         } else if wcf::is_frame(body) {
             to_json::calls::convert(&self.0, body)
         } else {

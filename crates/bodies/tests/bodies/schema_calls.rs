@@ -98,7 +98,8 @@ fn the_type_or_the_action_names_the_operation() {
 fn json_that_could_call_the_wrong_operation_fails() {
     let order = r#"{"Id":7}"#;
     for (json, type_name, action, expected) in [
-        (order, "Shop.Order, Shop", CONTRACT, "does not show which operation it calls; let the publisher name it"),
+        (order, "Shop.Order, Shop", CONTRACT, "not one operation: \"Shop.Order, Shop\"; let the publisher name it"),
+        (" []", "Place", CONTRACT, "is an array, which stands for a session; set to.wcf.session"),
         (order, "", CONTRACT, "does not show which operation"),
         (order, "Cancel", "http://tempuri.org/IOrders/Place", "the type of another operation than its action, Place"),
         (r#"{"Id":"x"}"#, "Place", CONTRACT, "Place.Id is not a whole number"),

@@ -13,6 +13,7 @@ use crate::schema::to_json::calls::SESSION;
 use crate::{BodyFormat, Lists, WcfOptions, wcf};
 
 const NAME_THE_OPERATION: &str = "let the publisher name it in the property type, or end to.wcf.action with its name";
+const ARRAY_WITHOUT_SESSION: &str = "set to.wcf.session, or put a list into an object with the name of its parameter";
 
 pub(in crate::schema) fn convert(
     model: &Model,
@@ -22,7 +23,8 @@ pub(in crate::schema) fn convert(
 ) -> Result<SchemaBody, Failure> {
     let json = JsonIndex::read(text)?;
     let (value, in_envelope) = unwrapped(&json)?;
-    let action = options.action.as_deref().unwrap_or_default();
+    let no_action = || Failure::new("has no SOAP action").advising("set to.wcf.action");
+    let action = options.action.as_deref().ok_or_else(no_action)?;
     let (contract, last) = action.split_at(action.rfind('/').map_or(0, |slash| slash + 1));
     let of_action = model.operations.iter().find(|operation| operation.element.name.local == last);
     // An operation without a namespace must not get one from the action.
@@ -31,6 +33,9 @@ pub(in crate::schema) fn convert(
     let mut writer = Writer::new(model, &json, text.len());
     writer.xml.push_str("<Session>");
     let class = if json.value(value) == Value::Array {
+        if !options.session {
+            return Err(Failure::new("is an array, which stands for a session").advising(ARRAY_WITHOUT_SESSION));
+        }
         // The action of a forwarded session is that of its first call.
         if of_action.is_some() {
             options.action = Some(contract.to_owned());
@@ -57,6 +62,10 @@ fn operation<'m>(model: &'m Model, of_action: Option<&'m Root>, names: &[&str]) 
                 format!("is published with the type of another operation than its action, {}", element.name.local);
             Err(Failure::new(problem)
                 .advising("to.wcf.action serves all operations if it ends with the contract and /"))
+        }
+        _ if let Some(name) = names.first() => {
+            Err(Failure::quoting("is published with a type that is not one operation", name)
+                .advising(NAME_THE_OPERATION))
         }
         _ => Err(Failure::new("does not show which operation it calls").advising(NAME_THE_OPERATION)),
     }
