@@ -90,8 +90,8 @@ impl Schema {
         self.0.has_data_contracts
     }
 
-    /// Converts an MSMQ body with XML or with WCF calls to JSON. The XML may also be the content of a string from COM or .NET.
-    /// `code_page` is that of [`ReadOptions`](crate::ReadOptions).
+    /// Converts an MSMQ body with XML or with WCF calls to JSON. The XML may also be the content of a string from COM
+    /// or .NET. `code_page` is that of [`ReadOptions`](crate::ReadOptions).
     pub fn to_json(
         &self,
         body: &[u8],

@@ -445,8 +445,8 @@ impl<'m, 'a> Writer<'m, 'a> {
             return if is_zero(&self.simple(simple, value)?) { Ok(()) } else { Err(Failure::new(PROBLEM)) };
         };
         // The schema does not show which name has the number 0, so this may be the value that nobody has set.
-        let is_zero = self.json.value(value) == Value::Word("0");
-        if !is_zero && !self.simple(simple, value).is_ok_and(|name| names.is_default(&name)) {
+        let is_number_zero = self.json.value(value) == Value::Word("0");
+        if !is_number_zero && !self.simple(simple, value).is_ok_and(|name| names.is_default(&name)) {
             self.warning.get_or_insert_with(|| format!("{} {PROBLEM}, and is left out", member.name));
         }
         Ok(())
