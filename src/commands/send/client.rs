@@ -140,8 +140,9 @@ pub enum SendError {
     },
     /// The session acknowledged all messages, but an order or final acknowledgment did not arrive in time.
     #[error(
-        "the receiver has the messages, but not all order and final acknowledgments arrived within {0:?}; it \
-         may be sending them to another address"
+        "the messages may or may not be in their queue: not all order and final acknowledgments arrived within \
+         {0:?}; the receiver may send them on a connection of its own or not know the host in --to as its own, or a \
+         message has expired or, with --wait-final, has not been read"
     )]
     NoFinalWord(Duration),
     /// Not all messages were acknowledged in time.

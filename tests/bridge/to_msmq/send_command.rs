@@ -1,16 +1,27 @@
-//! `mqbridge send --delivery transactional` to a bridge.
+//! `mqbridge send --delivery transactional` to a bridge, and to a machine that answers differently.
 
+use bytes::BytesMut;
 use mqbridge::admin::commands::run_send;
 use mqbridge::cli::{self, Command, Exit};
 use mqbridge::commands::CommandContext;
+use msmq::acks::final_ack;
+use msmq::net::Clock;
+use msmq::session::{Event, Outgoing, SendToken, Session, SessionSettings, Settled};
+use msmq::wire::{FrameSplitter, Guid, MAX_PACKET_SIZE, MessageClass, MessageId};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
 
 use super::until;
 use crate::harness::setup::{RunningBridge, Setup, inward};
 
 /// Runs `mqbridge send` with these arguments. Returns its exit status and output.
 async fn send(bridge: &RunningBridge, queue: &str, arguments: &str) -> (Exit, String) {
+    send_to_port(bridge.address.port(), queue, arguments).await
+}
+
+async fn send_to_port(port: u16, queue: &str, arguments: &str) -> (Exit, String) {
     let destination = format!(r"DIRECT=OS:bridge01\private$\{queue}");
-    let port = bridge.address.port().to_string();
+    let port = port.to_string();
     let fixed = ["mqbridge", "send", "--to", &destination, "--host", "127.0.0.1", "--port", &port, "--body", "b"];
     let all = fixed.into_iter().chain(arguments.split_whitespace()).map(Into::into);
     let Ok(Command::Send(args)) = cli::parse(all).map(|cli| cli.command) else { panic!("{arguments}") };
@@ -48,11 +59,47 @@ async fn send_reports_the_outcome_of_its_messages() {
     let (exit, text) = send(&bridge, "orders", "--delivery transactional --wait-final --timeout 10s").await;
     assert_eq!(exit, Exit::Failed, "{text}");
     assert!(text.contains("not all order and final acknowledgments arrived within 10s"), "{text}");
+    assert!(text.contains("the messages may or may not be in their queue"), "{text}");
 
     let (exit, text) = send(&bridge, "plain", "--wait-final --admin-queue DIRECT=OS:a\\b").await;
     assert_eq!(exit, Exit::Usage, "{text}");
     setup.system.unblock();
     bridge.bridge.stop().await.unwrap();
+}
+
+/// Serves one session as a machine without queues that sends no order acknowledgment (MS-MQQB 3.1.5.8.2).
+async fn send_only_refusals(listener: &TcpListener) {
+    let machine = Guid::derived(Guid::NULL, "win01");
+    let now = Clock::start().now();
+    let mut session = Session::acceptor(SessionSettings::new(machine), now);
+    let (mut stream, _) = listener.accept().await.unwrap();
+    let mut input = BytesMut::new();
+    while stream.read_buf(&mut input).await.unwrap_or(0) > 0 {
+        while let Some(frame) = FrameSplitter::new(MAX_PACKET_SIZE).cut(&mut input).unwrap() {
+            session.handle_frame(now, frame);
+        }
+        while let Some(event) = session.poll_event() {
+            let Event::Received { message, receipt, .. } = event else { continue };
+            session.settle(now, receipt, Settled::Rejected);
+            let id = MessageId { source: machine, ..message.id() };
+            let packet = final_ack(id, 1, None, &message, MessageClass::NACK_BAD_DST_Q).unwrap().to_packet().unwrap();
+            session.send(now, Outgoing { token: SendToken(0), packet, recoverable: true, alone: true }).unwrap();
+        }
+        while let Some(bytes) = session.poll_transmit() {
+            stream.write_all(&bytes).await.unwrap();
+        }
+    }
+}
+
+/// A command that waited for the order acknowledgment would report its timeout instead.
+#[tokio::test]
+async fn a_refusal_without_an_order_acknowledgment_is_reported() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let sending = send_to_port(port, "nothing", "--delivery transactional --timeout 60s");
+    let ((exit, text), ()) = tokio::join!(sending, send_only_refusals(&listener));
+    assert_eq!(exit, Exit::Failed, "{text}");
+    assert!(text.contains("was not delivered: NACK_BAD_DST_Q, there is no such queue"), "{text}");
 }
 
 /// A session acknowledgment also covers refused messages, so it does not prove delivery.

@@ -216,8 +216,17 @@ impl OutgoingSession {
         let _ = self.stream.shutdown().await;
     }
 
+    /// Like [`Self::acknowledged`], but returns after one turn, because a packet that acknowledges no message can still
+    /// open the window. Cancel safe.
+    pub(super) async fn step(&mut self) -> Result<Vec<SendToken>, DialError> {
+        if self.acknowledged.is_empty() {
+            self.turn().await?;
+        }
+        Ok(std::mem::take(&mut self.acknowledged))
+    }
+
     /// Performs one read, one write or one timer expiry. Cancel safe.
-    pub(super) async fn turn(&mut self) -> Result<(), DialError> {
+    async fn turn(&mut self) -> Result<(), DialError> {
         self.drain()?;
         let deadline = self.session.deadline();
         let (mut reader, mut writer) = self.stream.split();

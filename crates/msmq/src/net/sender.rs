@@ -11,6 +11,11 @@ use crate::wire::{
 
 const PORT: u16 = 1801;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait for the order acknowledgment of refusals. It would otherwise stay queued for a sender that never
+/// returns, but a machine need not send one (A-19).
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for an answer about the messages after a refusal: `MaximumOrderAckDelay` (MS-MQQB 3.1.3.2).
+const AFTER_REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// `VT_BSTR`: UTF-16 text.
 const STRING: u32 = 8;
 
@@ -18,6 +23,11 @@ const STRING: u32 = 8;
 ///
 /// The caller is responsible for a message until the call that sends it returns `Ok`. Only a transactional send reports
 /// a refusal; the protocol acknowledges other messages alike whether the machine has stored or refused them.
+///
+/// `Ok` from a transactional send means that the machine has confirmed the messages, and has refused none before that.
+/// So it assumes that a refusal comes first, and on this session. A `Sender` does not listen on port 1801, so it misses
+/// what a machine sends on a connection of its own: without the confirmation the call fails after five minutes, and
+/// without the refusal alone it returns `Ok`. A refusal that comes after its call has returned fails the next call.
 ///
 /// A `Sender` does not reconnect, and machines close a session after a few idle minutes. After
 /// [`SenderError::Session`], connect again and send the same messages. The machine recognises a repeated
@@ -33,7 +43,7 @@ pub struct Sender {
     sent: u64,
     acknowledged: u64,
     has_failed: bool,
-    /// How long a transactional send waits for its answers: as long as an idle session stays open.
+    /// How long a transactional send waits for its next answer: as long as an idle session stays open.
     answer_timeout: Duration,
 }
 
@@ -72,6 +82,21 @@ fn describe(refusals: &[(usize, MessageClass)]) -> String {
         [(_, class), ..] => {
             format!("the machine has refused {} messages; the first: {class}, {}", refusals.len(), class.meaning())
         }
+    }
+}
+
+fn describe_silence(refusal: Option<MessageClass>, limit: Duration) -> String {
+    match refusal {
+        Some(class) => format!(
+            "the machine has refused a message: {class}, {}; it has not confirmed the later ones within {limit:?}, so \
+             they may be missing from the queue",
+            class.meaning()
+        ),
+        None => format!(
+            "the machine has not confirmed the transactional messages within {limit:?}; it may answer on a connection \
+             of its own, or not know the host in the queue's name as its own, or a message has expired on the way, or \
+             one that asks for a final acknowledgment has not been read"
+        ),
     }
 }
 
@@ -160,32 +185,28 @@ impl Sender {
     /// What happens to a message in its queue is reported only if it asks for a journal copy or a dead letter
     /// ([`asks_for_final`](crate::acks::asks_for_final)). The call then also waits until a program has read it.
     ///
-    /// The machine must answer on this session, and the call fails if it has not done so after five minutes. If the call
-    /// is cancelled, or fails with another error than [`SenderError::Refused`], any of its messages may have arrived.
+    /// The machine must answer on this session, and the call fails after five minutes without an answer. A machine may
+    /// ignore the messages that follow a refusal; the call then fails after ten seconds with [`SenderError::Session`].
+    /// If the call is cancelled, or fails with another error than [`SenderError::Refused`], any of its messages may
+    /// have arrived.
     pub async fn send_all_transactional(
         &mut self,
         messages: impl IntoIterator<Item = UserMessage>,
     ) -> Result<(), SenderError> {
         self.session.sequence.begin_batch();
         for mut message in messages {
+            // A machine that sends only the refusal may never free that message's place in the window (A-18).
+            while self.session.window_left() == 0 {
+                self.wait_for_answer(self.time_limit()).await.inspect_err(|_| self.has_failed = true)?;
+            }
             self.adopt(&mut message);
             self.session.sequence.number(&mut message).map_err(DialError::Session)?;
             self.transmit(&message).await?;
             // Only now, so that an invalid message or a cancelled call leaves no gap.
             self.session.sequence.on_sent(&message);
         }
-        self.flush().await?;
-        let timeout = self.answer_timeout;
-        let silence = || {
-            let text = format!(
-                "the machine has not confirmed the transactional messages within {timeout:?}; check that it knows the \
-                 host in the queue's name as its own"
-            );
-            Err(DialError::Session(CloseCause::Local(text)))
-        };
-        let answers = tokio::time::timeout(timeout, self.wait_for_batch()).await;
-        answers.unwrap_or_else(|_| silence()).inspect_err(|_| self.has_failed = true)?;
-        let refusals = self.session.sequence.take_refusals();
+        self.wait_for_batch().await.inspect_err(|_| self.has_failed = true)?;
+        let refusals = self.session.sequence.end_batch();
         if refusals.is_empty() { Ok(()) } else { Err(SenderError::Refused(refusals)) }
     }
 
@@ -242,15 +263,52 @@ impl Sender {
 
     async fn wait_for_batch(&mut self) -> Result<(), DialError> {
         self.check_open()?;
-        while !self.session.sequence.is_batch_complete() {
-            self.session.turn().await?;
+        while !(self.is_acknowledged() && self.session.sequence.is_batch_complete()) {
+            let limit = if self.session.sequence.is_rest_refused() { REFUSAL_TIMEOUT } else { self.time_limit() };
+            match self.wait_for_answer(limit).await {
+                Err(_) if self.session.sequence.is_rest_refused() => break,
+                outcome => outcome?,
+            }
         }
-        Ok(())
+        let Some((id, class)) = self.session.sequence.late_refusal() else { return Ok(()) };
+        let text =
+            format!("the machine has refused {id} after an earlier call had ended: {class}, {}", class.meaning());
+        Err(DialError::Session(CloseCause::Local(text)))
+    }
+
+    /// Returns whether no session acknowledgment is due. A refusal need not get one (A-18).
+    const fn is_acknowledged(&self) -> bool {
+        self.acknowledged + self.session.sequence.refused() >= self.sent
+    }
+
+    fn time_limit(&self) -> Duration {
+        match self.session.sequence.blocking_refusal() {
+            Some(_) => AFTER_REFUSAL_TIMEOUT,
+            None if self.is_acknowledged() => self.answer_timeout,
+            // A slow machine keeps the session alive, and the session's own timer detects a dead one.
+            None => Duration::MAX,
+        }
+    }
+
+    async fn wait_for_answer(&mut self, limit: Duration) -> Result<(), DialError> {
+        let progress = |it: &Self| (it.acknowledged, it.session.window_left(), it.session.sequence.progress());
+        let before = progress(self);
+        let answer = async {
+            while progress(self) == before {
+                self.wait().await?;
+            }
+            Ok(())
+        };
+        let outcome = tokio::time::timeout(limit, answer).await;
+        outcome.unwrap_or_else(|_| {
+            let text = describe_silence(self.session.sequence.blocking_refusal(), limit);
+            Err(DialError::Session(CloseCause::Local(text)))
+        })
     }
 
     async fn wait(&mut self) -> Result<(), DialError> {
         self.check_open()?;
-        let tokens = self.session.acknowledged().await.inspect_err(|_| self.has_failed = true)?;
+        let tokens = self.session.step().await.inspect_err(|_| self.has_failed = true)?;
         self.acknowledged += tokens.len() as u64;
         Ok(())
     }

@@ -139,3 +139,51 @@ async fn a_message_for_this_machine_stays_with_its_sender() {
         assert_eq!(ack.header.recoverable_ack_bits, 0);
     }
 }
+
+#[tokio::test]
+async fn a_refusal_that_arrives_with_the_order_acknowledgment_counts_in_either_order() {
+    let (mut sender, mut peer) = connect().await;
+    let answering = async {
+        let arrived = next_message(&mut peer).await;
+        peer.acknowledge(1, 1).await;
+        peer.write(&[order_ack(&arrived), final_ack(&arrived, MessageClass::NACK_BAD_DST_Q)].concat()).await;
+    };
+    let outcome = tokio::join!(sender.send_transactional("order"), answering).0;
+    assert!(matches!(outcome, Err(SenderError::Refused(_))), "{outcome:?}");
+}
+
+/// Otherwise every call to such a machine would succeed, and all messages would be lost.
+#[tokio::test]
+async fn a_refusal_after_its_call_has_returned_fails_the_next_call() {
+    let (mut sender, mut peer) = connect().await;
+    let answering = async {
+        let arrived = next_message(&mut peer).await;
+        peer.acknowledge(1, 1).await;
+        peer.write(&order_ack(&arrived)).await;
+        arrived
+    };
+    let (outcome, first) = tokio::join!(sender.send_transactional("first"), answering);
+    outcome.unwrap();
+    let answering = async {
+        let arrived = next_message(&mut peer).await;
+        peer.write(&final_ack(&first, MessageClass::NACK_BAD_DST_Q)).await;
+        peer.acknowledge_having_sent(2, 2, 1).await;
+        peer.write(&order_ack(&arrived)).await;
+    };
+    let outcome = tokio::join!(sender.send_transactional("second"), answering).0;
+    let Err(SenderError::Session(reason)) = outcome else { panic!("{outcome:?}") };
+    let expected = format!("has refused {} after an earlier call had ended: NACK_BAD_DST_Q", first.id());
+    assert!(reason.to_string().contains(&expected), "{reason}");
+}
+
+#[tokio::test]
+async fn a_refusal_is_reported_even_if_the_machine_then_closes_the_session() {
+    let (mut sender, mut peer) = connect().await;
+    let answering = async move {
+        let arrived = next_message(&mut peer).await;
+        peer.write(&final_ack(&arrived, MessageClass::NACK_BAD_DST_Q)).await;
+    };
+    let outcome = tokio::join!(sender.send_transactional("order"), answering).0;
+    assert!(matches!(outcome, Err(SenderError::Refused(_))), "{outcome:?}");
+    assert!(matches!(sender.send_transactional("order").await, Err(SenderError::Session(_))));
+}
