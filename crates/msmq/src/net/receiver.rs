@@ -28,7 +28,8 @@ const UTF_16_TYPES: [u32; 2] = [8, 31];
 /// Receives the messages that up to 64 machines at a time send to this one, for any queue name.
 ///
 /// A message stays with its sender until the program calls [`Delivery::acknowledge`]. While it runs, the receiver drops
-/// repeats of the last 65,536 messages, and passes on each sender's transactional messages once and in order.
+/// repeats of the last 65,536 messages, and passes on each sender's transactional messages once and in order. One
+/// that is out of order closes its session, so that the sender keeps it.
 ///
 /// It has no store, so it cannot promise that across a restart: a message whose acknowledgment had not reached the
 /// sender comes again, even a transactional one. It also checks no signature or permission, and does not decrypt.
@@ -101,13 +102,14 @@ impl Receiver {
                     verdict.stored();
                     self.acknowledge_order(&arrival).await;
                 }
-                // The sender keeps a transactional message until an order acknowledgment covers it.
+                // After a session acknowledgment, the sender might skip the message in its next session. A restarted
+                // receiver would accept the next one, whose order acknowledgment deletes this one too.
                 OrderCheck::NotYet | OrderCheck::Stale => {
                     tracing::warn!(
                         event = "message_out_of_order", message_id = %arrival.message.id(), peer = %arrival.peer,
                         "a transactional message is out of order and stays with its sender"
                     );
-                    verdict.rejected();
+                    verdict.hold("a transactional message is out of order".to_owned());
                 }
             }
         }

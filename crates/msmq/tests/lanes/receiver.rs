@@ -93,6 +93,26 @@ async fn a_dropped_message_comes_again_and_is_not_overtaken() {
 }
 
 #[tokio::test]
+async fn a_gap_within_a_session_closes_it_after_the_earlier_messages_are_acknowledged() {
+    let mut receiver = receiver().await;
+    let mut session = session(&receiver).await;
+    let sending = async {
+        queue(&mut session, &[transactional(5)]);
+        assert_eq!(session.acknowledged().await.unwrap(), [SendToken(5)]);
+        queue(&mut session, &[transactional(7)]);
+        session.acknowledged().await
+    };
+    let receiving = async {
+        receiver.receive().await.acknowledge().await;
+        receiver.receive().await.message().id()
+    };
+    tokio::select! {
+        ended = sending => assert!(ended.is_err(), "{ended:?}"),
+        id = receiving => panic!("{id} is out of order"),
+    }
+}
+
+#[tokio::test]
 async fn a_new_sender_repeats_the_messages_of_a_failed_one_in_a_single_sequence() {
     let mut receiver = receiver().await;
     let mut failed = Sender::connect_at(r"DIRECT=OS:there\private$\other", receiver.address()).await.unwrap();
