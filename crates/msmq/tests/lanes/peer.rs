@@ -1,4 +1,4 @@
-//! A scripted peer that accepts sessions.
+//! A scripted peer that accepts or opens sessions.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(crate) const CLOSED_ADDRESS: SocketAddr = SocketAddr::V4(SocketAddrV4::new(I
 /// The listening socket of the scripted peer.
 pub(crate) struct PeerListener(TcpListener);
 
-/// A connection accepted by the scripted peer.
+/// A connection of the scripted peer.
 pub(crate) struct ScriptedPeer {
     stream: TcpStream,
     cutter: FrameSplitter,
@@ -42,9 +42,7 @@ impl PeerListener {
     /// Accepts the next connection.
     pub(crate) async fn connection(&self) -> ScriptedPeer {
         let (stream, _) = timeout(TIMEOUT, self.0.accept()).await.expect("nobody calls").unwrap();
-        // Nagle's algorithm would delay small segments in real time.
-        stream.set_nodelay(true).unwrap();
-        ScriptedPeer { stream, cutter: FrameSplitter::new(MAX_PACKET_SIZE), input: BytesMut::new(), window: 64 }
+        ScriptedPeer::new(stream)
     }
 
     /// Accepts the next connection and completes the handshake with this window size.
@@ -68,6 +66,12 @@ impl PeerListener {
 }
 
 impl ScriptedPeer {
+    pub(crate) fn new(stream: TcpStream) -> Self {
+        // Nagle's algorithm would delay small segments in real time.
+        stream.set_nodelay(true).unwrap();
+        Self { stream, cutter: FrameSplitter::new(MAX_PACKET_SIZE), input: BytesMut::new(), window: 64 }
+    }
+
     /// Reads the next packet, or returns `None` at the end of the connection.
     pub(crate) async fn packet(&mut self) -> Option<Packet> {
         loop {
@@ -141,6 +145,11 @@ impl ScriptedPeer {
 
     pub(crate) async fn write(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).await.unwrap();
+    }
+
+    /// Writes to a connection that the other side may have closed. The next read reports that.
+    pub(crate) async fn write_if_open(&mut self, bytes: &[u8]) {
+        let _ = self.stream.write_all(bytes).await;
     }
 }
 
