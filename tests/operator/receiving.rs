@@ -60,7 +60,7 @@ fn transactional(number: u32) -> UserMessage {
 fn duplicates_and_out_of_order_messages_are_not_printed() {
     let receiver = StreamingCommand::receive(&["--json"]);
     // The sequence starts at 5, as after an earlier run.
-    let packets = [5, 5, 7, 6, 7].map(|number| (encoded(&transactional(number)), true));
+    let packets = [5, 5, 6, 7].map(|number| (encoded(&transactional(number)), true));
     let acknowledged = runtime().block_on(async {
         let mut dialed = connect(receiver.address()).await.unwrap();
         dialed.take_messages();
@@ -72,6 +72,8 @@ fn duplicates_and_out_of_order_messages_are_not_printed() {
                 numbers.push(OrderAckBody::decode(&ack.properties.body).unwrap().sequence_number);
             }
         }
+        let after_gap = send_all(&mut dialed, &[(encoded(&transactional(9)), true)]).await;
+        assert!(after_gap.is_err(), "the session is closed, so that the sender keeps the message");
         numbers
     });
     assert_eq!(acknowledged, [5, 5, 6, 7]);

@@ -96,7 +96,7 @@ impl Receiver {
                 verdict.rejected();
                 continue;
             }
-            match self.history.check(&arrival.message) {
+            match self.history.check(&arrival.message, arrival.peer.address) {
                 OrderCheck::Now => return Delivery { receiver: self, arrival, verdict },
                 OrderCheck::Past => {
                     verdict.stored();

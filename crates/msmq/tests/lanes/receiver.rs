@@ -93,8 +93,9 @@ async fn a_dropped_message_comes_again_and_is_not_overtaken() {
 }
 
 #[tokio::test]
-async fn a_gap_within_a_session_closes_it_after_the_earlier_messages_are_acknowledged() {
+async fn a_gap_within_a_session_closes_it_and_the_next_session_continues() {
     let mut receiver = receiver().await;
+    let mut next = session(&receiver).await;
     let mut session = session(&receiver).await;
     let sending = async {
         queue(&mut session, &[transactional(5)]);
@@ -110,6 +111,10 @@ async fn a_gap_within_a_session_closes_it_after_the_earlier_messages_are_acknowl
         ended = sending => assert!(ended.is_err(), "{ended:?}"),
         id = receiving => panic!("{id} is out of order"),
     }
+    queue(&mut next, &[transactional(7)]);
+    let receiving = async { receiver.receive().await.acknowledge().await };
+    let (acknowledged, ()) = timeout(WHILE * 4, async { tokio::join!(next.acknowledged(), receiving) }).await.unwrap();
+    assert_eq!(acknowledged.unwrap(), [SendToken(7)]);
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Detects duplicate messages and keeps transactional ones in order.
 
+use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 
 use lru::LruCache;
@@ -7,7 +8,7 @@ use lru::LruCache;
 use crate::sequence::{IncomingSequence, OrderCheck, SequencePosition};
 use crate::wire::{Guid, UserMessage};
 
-/// Capacity of each cache (message ids and sequences), a few megabytes in total.
+/// Capacity of each cache (message ids, sequences and their sessions), a few megabytes in total.
 const REMEMBERED: NonZeroUsize = NonZeroUsize::MIN.saturating_add(u16::MAX as usize);
 
 /// The message ids and transactional sequences that the program has acknowledged.
@@ -15,14 +16,20 @@ const REMEMBERED: NonZeroUsize = NonZeroUsize::MIN.saturating_add(u16::MAX as us
 pub(super) struct DuplicateHistory {
     ids: LruCache<(Guid, u32), ()>,
     sequences: LruCache<Guid, IncomingSequence>,
+    /// The sessions that have carried a message of each sequence.
+    sessions: LruCache<(SocketAddr, Guid), ()>,
 }
 
 impl DuplicateHistory {
     pub(super) fn new() -> Self {
-        Self { ids: LruCache::new(REMEMBERED), sequences: LruCache::new(REMEMBERED) }
+        Self {
+            ids: LruCache::new(REMEMBERED),
+            sequences: LruCache::new(REMEMBERED),
+            sessions: LruCache::new(REMEMBERED),
+        }
     }
 
-    pub(super) fn check(&mut self, message: &UserMessage) -> OrderCheck {
+    pub(super) fn check(&mut self, message: &UserMessage, session: SocketAddr) -> OrderCheck {
         let stream = stream_of(message);
         let Some(place) = message.transaction().map(SequencePosition::of) else {
             let is_repeat = self.ids.get(&(stream, message.id().ordinal)).is_some();
@@ -31,7 +38,12 @@ impl DuplicateHistory {
         // An unknown sequence starts anywhere: an earlier run may have received its first messages. The start is kept,
         // so that no later message overtakes this one if the program does not acknowledge it.
         let start = IncomingSequence { id: place.id, number: place.number.saturating_sub(1) };
-        self.sequences.get_or_insert(stream, || start).turn(place)
+        let sequence = self.sequences.get_or_insert_mut(stream, || start);
+        // A session begins with the oldest message that no receiver has acknowledged.
+        if self.sessions.put((session, stream), ()).is_none() && sequence.turn(place) == OrderCheck::NotYet {
+            *sequence = start;
+        }
+        sequence.turn(place)
     }
 
     pub(super) fn record(&mut self, message: &UserMessage) {
