@@ -76,6 +76,7 @@ pub use services::balance::RouteBalance;
 pub use services::live::Reloadable;
 pub(crate) use services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
 pub use services::route_state::{RouteState, RouteStates};
+pub(crate) use status::RouteModes;
 pub(crate) use status::balances::Discards;
 pub(crate) use status::problems::{Audience, FullStatus, Problem};
 pub(crate) use status::pulls::PullStatus;

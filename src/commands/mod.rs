@@ -9,6 +9,7 @@ pub(crate) mod context;
 pub(crate) mod decode;
 pub(crate) mod directory;
 mod files;
+mod format_name;
 mod help;
 pub(crate) mod id;
 pub(crate) mod init;

@@ -15,6 +15,7 @@ use serde_json::json;
 
 use super::configuration::{ConfigArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
+use super::format_name;
 use super::output::{CommandOutput, write_escaped};
 use super::send::{Delivery, label, number};
 use crate::admin::socket::ask_status;
@@ -96,7 +97,7 @@ pub struct ExplainArgs {
     #[arg(long, value_name = "GUID")]
     pub sender_machine: Option<Guid>,
     /// The response queue
-    #[arg(long, value_name = "FORMATNAME", value_parser = FormatName::from_str)]
+    #[arg(long, value_name = "FORMATNAME", value_parser = format_name::parse)]
     pub response_queue: Option<FormatName>,
     /// The delivery mode. By default the one that the route requires
     #[arg(long, value_enum)]
@@ -153,7 +154,7 @@ impl FromStr for Names {
         if !text.contains('=') {
             return path_name(text).map(|name| Self(vec![name]));
         }
-        FormatName::parse_list(text).map(Self).map_err(|error| error.to_string())
+        FormatName::parse_list(text).map(Self).map_err(|error| format_name::explain(&error))
     }
 }
 

@@ -54,8 +54,7 @@ pub(super) fn run(
     let state = if args.require_state { daemon::require_state(&config) } else { Ok(()) };
     let outcome = state.and_then(|()| process.run_with(config, &log, built_in.make_connector));
     if let Err(error) = &outcome {
-        tracing::error!(event = "failed", reason = %error, "mqbridge has exited -> fix the error in the field \
-            reason, and start it again");
+        tracing::error!(event = "failed", reason = %error, "mqbridge has exited: {error} -> correct that, and start it again");
     }
     log.flush();
     match outcome {

@@ -15,7 +15,7 @@ use super::output::{print_json, write_escaped};
 use crate::admin::socket::{ControlError, Request, ask};
 use crate::bridge::{
     ConnectorStatus, DirectoryStatus, FullStatus, KeyCacheStatus, KeyUse, OutgoingStatus, PrivateKeyStatus, Problem,
-    QueueManagerStatus, QueueStatus, SessionStatus, SharedRoutes, StatusReport,
+    QueueManagerStatus, QueueStatus, RouteModes, SessionStatus, SharedRoutes, StatusReport,
 };
 use crate::directory::cached::CacheCounts;
 use crate::telemetry::text::{counted, hit_rate, span};
@@ -109,7 +109,8 @@ fn write_problems(problems: &[Problem], out: &mut String) -> std::fmt::Result {
 
 /// Formats the status report for a terminal.
 pub fn render(report: &StatusReport) -> String {
-    let routes = Routes { report, problems: &[], pulls: &[], balances: &[], bridges: &SharedRoutes::new() };
+    let (bridges, modes) = (&SharedRoutes::new(), &RouteModes::new());
+    let routes = Routes { report, problems: &[], pulls: &[], balances: &[], bridges, modes };
     let mut out = String::new();
     // Writing to a string can't fail.
     let _ = write(report, &routes, &mut out);

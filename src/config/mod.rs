@@ -29,6 +29,7 @@ pub(crate) mod login;
 pub(crate) mod machine_address;
 pub(crate) mod machines;
 mod misplaced;
+mod name_doubts;
 pub(crate) mod own_names;
 mod pasted_address;
 mod priority;

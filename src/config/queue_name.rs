@@ -8,7 +8,7 @@ use super::problem::{Escaped, Quoted, breaks_lines, with_backslash};
 use super::process::QueueManagerConfig;
 use super::queue_name_error::{Misspelling, QueueNameError};
 use super::raw::{Located, Section};
-use super::wcf_address;
+use super::{name_doubts, wcf_address};
 
 /// Parses the name of a queue that this machine receives for. If `machine` is `None`, any machine name is accepted.
 ///
@@ -62,10 +62,19 @@ pub(crate) const fn is_destination(path: &QueuePath) -> bool {
 /// Returns a warning if a valid name is probably not what was meant.
 pub(super) fn doubt(text: &str, machine: Option<&QueueManagerConfig>) -> Option<String> {
     let Some(meant) = endpoint_meant(text) else {
-        return local_misspelling(text, machine).or_else(|| stray_characters(text)).map(|hint| hint.to_string());
+        let hint = local_misspelling(text, machine).or_else(|| stray_characters(text));
+        return hint.or_else(|| name_doubts::of_queue(text)).map(|hint| hint.to_string());
     };
     let (text, meant) = (Quoted(text), Escaped(&meant));
     Some(format!("{text} is treated as a public queue; for this address of NServiceBus or Rebus write '{meant}'"))
+}
+
+/// Like [`doubt`], for a queue of another machine. The hint also replaces the error of an invalid name.
+pub(super) fn destination_doubt(text: &str) -> Option<Misspelling> {
+    let is_valid = |text: &str| check_destination(text).is_ok() && text.parse::<FormatName>().is_ok();
+    let stray = || stray_characters(text).filter(|_| is_valid(&tidied(text)));
+    let of_valid = || is_valid(text).then(|| name_doubts::of_machine(text).or_else(|| name_doubts::of_queue(text)))?;
+    check_spelling(text).err().or_else(stray).or_else(of_valid)
 }
 
 fn local_misspelling(text: &str, machine: Option<&QueueManagerConfig>) -> Option<Misspelling> {

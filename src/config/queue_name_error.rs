@@ -53,4 +53,14 @@ pub(crate) enum Misspelling {
     NotPrivate { text: String, meant: String },
     #[error("{} has {what}; did you mean '{}'?", Quoted(.text), Escaped(.meant))]
     StrayCharacters { text: String, what: &'static str, meant: String },
+    #[error("{} is used as it is, because {why}", Quoted(.text))]
+    Literal { text: String, why: &'static str },
+    #[error(
+        "{} has a port, which the name of a queue can't have; write '{}', and in the main file, under [addresses], {entry}",
+        Quoted(.text),
+        Escaped(.meant)
+    )]
+    Port { text: String, meant: String, entry: String },
+    #[error("{} {what}; write '{}'", Quoted(.text), Escaped(.meant))]
+    Machine { text: String, what: &'static str, meant: String },
 }

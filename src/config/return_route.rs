@@ -7,12 +7,15 @@ use super::connector::Connectors;
 use super::framework::Framework;
 use super::pasted_address::{self, BrokerName};
 use super::process::QueueManagerConfig;
-use super::queue_name::{check_destination, check_name, check_single, check_spelling, parse_with_hint};
+use super::queue_name::{
+    check_destination, check_name, check_single, check_spelling, destination_doubt, parse_with_hint,
+};
 use super::raw::Section;
 use super::replies::ReplyOptions;
 use super::route::{Acknowledge, RouteContext, SecurityMode, check_connector};
 use super::settings::ReturnOptions;
 use super::shared::Shared;
+use super::target::TargetForm;
 use crate::security::{Cipher, RequiredProtection, SignatureForm};
 
 /// A route from a broker queue to queues of other MSMQ machines.
@@ -306,7 +309,11 @@ fn read_from_amqp(from: &Section<'_>, connectors: Option<&Connectors>, default_p
         None if !from.has("queue") => {
             from.missing("queue", "write the name of the AMQP queue, such as queue = \"replies\"");
         }
-        Some(queue) => pasted_address::warn(from, "queue", queue, BrokerName::QueueOrExchange),
+        Some(queue) => {
+            let kind = connectors.zip(connector.as_ref()).and_then(|(all, name)| all.kind_of(&name.value));
+            let is_plain = kind.is_some_and(|kind| kind.target == TargetForm::RoutingKey);
+            pasted_address::warn(from, "queue", queue, if is_plain { BrokerName::Queue } else { BrokerName::Source });
+        }
         None => {}
     }
     let prefetch = from.integer("prefetch", 1..=65_535);
@@ -333,7 +340,7 @@ fn read_to_msmq(
         );
     }
     let queue = queue.and_then(|text| {
-        parse_with_hint(to, "queue", &text, check_spelling(&text.value).err(), |text| destination(text, machine))
+        parse_with_hint(to, "queue", &text, destination_doubt(&text.value), |text| destination(text, machine))
     });
     let delivery = to.choice(
         "delivery",

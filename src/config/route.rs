@@ -578,8 +578,8 @@ fn read_from_msmq(
     let ignore_expiry = from.flag("ignore_expiry").is_some_and(|flag| flag.value);
     let journal = read_journal(from);
     if journal.is_some() && acknowledge == Acknowledge::Confirmed {
-        let text = "acknowledge = \"confirmed\" keeps no messages on this disk; remove the journal and bind a second queue \
-                    in the broker, or write acknowledge = \"safe\"";
+        let text = "acknowledge = \"confirmed\" keeps no messages on this disk; remove the journal and publish to \
+                    an exchange with a second queue, or write acknowledge = \"safe\"";
         from.key_error("journal", text.to_owned());
     }
     let trust = from.paths("trust", FileUse::Authorities);

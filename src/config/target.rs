@@ -154,7 +154,7 @@ fn read_exchange(to: &Section<'_>) -> Option<(String, RoutingKeyTemplate)> {
                 "write exchange = \"\" for the default exchange, which treats the routing key as a queue name",
             );
         }
-        Some(exchange) => pasted_address::warn(to, "exchange", exchange, BrokerName::QueueOrExchange),
+        Some(exchange) => pasted_address::warn(to, "exchange", exchange, BrokerName::Exchange),
         None => {}
     }
     let routing_key = match to.text("routing_key") {
@@ -164,7 +164,7 @@ fn read_exchange(to: &Section<'_>) -> Option<(String, RoutingKeyTemplate)> {
                 to,
                 "routing_key",
                 &text,
-                if names_queue { BrokerName::QueueOrExchange } else { BrokerName::Other },
+                if names_queue { BrokerName::QueueAsKey } else { BrokerName::RoutingKey },
             );
             to.parsed("routing_key", &text, RoutingKeyTemplate::of_route).map(|template| template.value)
         }
@@ -178,7 +178,7 @@ fn read_address(to: &Section<'_>) -> Option<(String, RoutingKeyTemplate)> {
         to.missing("address", "write a queue's name, or for RabbitMQ \"/exchanges/NAME/KEY\"");
     }
     let text = to.text("address")?;
-    pasted_address::warn(to, "address", &text, BrokerName::Other);
+    pasted_address::warn(to, "address", &text, BrokerName::Target);
     Some(to.parsed("address", &text, address::parse)?.value)
 }
 

@@ -25,7 +25,7 @@ impl Route {
     }
 
     /// Returns the queues and bindings that the route creates with `declare = true`.
-    fn topology(&self) -> Vec<QueueDeclaration> {
+    pub(crate) fn topology(&self) -> Vec<QueueDeclaration> {
         let main = match self.to.exchange.as_str() {
             "" => queue(&self.key_pattern()),
             exchange => queue(&self.name).bound_to(exchange, binding_key(&self.key_pattern())),

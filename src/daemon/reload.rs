@@ -13,6 +13,7 @@ use super::keys::KeySource;
 use super::systemd::SystemdNotifier;
 use super::{MakeConnector, configuration, environment};
 use crate::admin::reload::{ReloadReply, ReloadReport, ReloadRequests};
+use crate::bridge::review::leftovers::leftovers;
 use crate::bridge::{BridgeView, Credentials, KeySlots, KeyUse, ReloadInput, ReloadPlan, Reloader, Stopping};
 use crate::config::problem::PROBLEMS_SHOWN;
 use crate::config::{
@@ -290,6 +291,8 @@ impl LoadedConfig {
         if !problems.is_fine() {
             return Err(problems);
         }
+        let unused = leftovers((&in_force.config, options_in_force), (&next.config, &options));
+        let problems = problems.and(Problems::sorted(unused, &next.config.source_files));
         // A changed path of the directory file takes effect only at the next start.
         let directory = snapshot.zip(running).and_then(|(snapshot, running)| {
             next.config

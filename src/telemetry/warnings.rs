@@ -202,8 +202,7 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
         "if the sending machine was restored or its clock was set back, correct the clock and restart its Message \
          Queuing service; if the message does not arrive then, let its program send it again"),
     ("session_closed", Loss::Nothing,
-        "no action is needed, because unacknowledged messages are sent again; if this recurs, fix the error that the \
-         field \"reason\" gives"),
+        "unacknowledged messages are sent again; if a machine keeps failing, mqbridge status shows it with the remedy"),
     ("sessions_limited", Loss::Nothing, IN_SENTENCE),
     ("signature_at_risk", Loss::Possible, KEEP_SIGNED_FIELDS),
     ("signature_invalidated", Loss::Possible, KEEP_SIGNED_FIELDS),

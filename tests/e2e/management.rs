@@ -3,6 +3,7 @@
 mod cases;
 mod comparison;
 mod failed_node;
+mod leftovers;
 mod promise_words;
 mod shipped;
 mod site;

@@ -22,6 +22,7 @@ mod snippets;
 mod start;
 mod systemd;
 mod thread_log;
+mod turned_away;
 mod volume;
 
 use test_support::wait::{TIMEOUT, eventually, until};

@@ -28,6 +28,7 @@ mod pulling;
 mod receiving;
 mod reference;
 mod released;
+mod remedies;
 mod report;
 mod route_names;
 mod vectors;

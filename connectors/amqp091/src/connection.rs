@@ -90,10 +90,15 @@ impl BrokerConnection {
                 let failure = line.0.state().failure.take();
                 let with_certificate = settings.broker.tls.client.is_some();
                 let failure = failure.unwrap_or_else(|| ConnectError::from_handshake(uri, with_certificate, &error));
-                if line.0.is_rabbitmq.load(Ordering::Relaxed) { failure.after_greeting(uri) } else { failure }
+                if line.0.is_rabbitmq.load(Ordering::Relaxed) {
+                    failure.after_greeting(uri)
+                } else {
+                    failure.at_port_of(uri)
+                }
             })
         };
-        let silent = |_| ConnectError::Silent { peer: uri.endpoint(), stage: line.0.state().stage, limit };
+        let silent =
+            |_| ConnectError::Silent { peer: uri.endpoint(), stage: line.0.state().stage, limit }.at_port_of(uri);
         let connection = timeout(limit, connecting).await.map_err(silent)??;
         let frame_max = connection.configuration().frame_max() as usize;
         Ok(Self {

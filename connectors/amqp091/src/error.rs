@@ -44,6 +44,8 @@ pub(crate) enum ConnectError {
     #[error("{peer}: no answer to {stage} within {} s; the broker may be overloaded, or another service may be \
          listening on this port", limit.as_secs_f32())]
     Silent { peer: String, stage: ConnectStage, limit: Duration },
+    #[error("{peer} does not complete the AMQP handshake; {remedy}")]
+    ManagementPort { peer: String, remedy: &'static str },
     #[error(transparent)]
     Certificates(#[from] mqbridge_tls::TlsError),
     #[error("the certificates can't be loaded: {0}")]
@@ -111,6 +113,19 @@ impl ConnectError {
     pub(crate) fn from_tls(peer: &str, source: &io::Error) -> Self {
         let advice = Advice::of_handshake(source, peer, "tls");
         Self::Tls { peer: peer.to_owned(), reason: source.to_string(), advice }
+    }
+
+    /// Corrects the error of a port that has accepted the connection, and probably speaks HTTP.
+    pub(crate) fn at_port_of(self, uri: &BrokerUri) -> Self {
+        match (self, uri.management_port_remedy()) {
+            (
+                Self::Silent { peer, stage: ConnectStage::Tls | ConnectStage::Handshake, .. }
+                | Self::Tls { peer, .. }
+                | Self::Handshake { peer, .. },
+                Some(remedy),
+            ) => Self::ManagementPort { peer, remedy },
+            (other, _) => other,
+        }
     }
 
     /// Corrects the error of a handshake in which RabbitMQ has introduced itself. It hangs up without a reason on a login
@@ -193,6 +208,9 @@ impl From<ConnectError> for Fault {
                 format!("{peer} does not answer {stage}"),
                 "check the broker's load, and the port in the URI",
             ),
+            Error::ManagementPort { peer, remedy } => {
+                Self::new(Connection, format!("{peer} does not complete the AMQP handshake"), *remedy)
+            }
             Error::Certificates(error) => {
                 let Advice { cause, remedy, .. } = Advice::of_files(error, "tls");
                 Self::new(Connection, cause, remedy)

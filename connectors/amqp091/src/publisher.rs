@@ -38,11 +38,13 @@ struct Address {
 }
 
 impl Address {
-    /// `make` gets the exchange and the routing key, which may come from a message.
-    fn fault(&self, make: impl Fn(&str) -> Fault) -> Fault {
+    /// `make` gets the exchange and the routing key, which may come from a message. For the default exchange, which
+    /// permits no binding, it also gets the queue that the key names.
+    fn fault(&self, make: impl Fn(&str, Option<&str>) -> Fault) -> Fault {
         Fault::quoting(self.routing_key.as_str(), |key| {
             let address = format!("exchange {:?}, routing key {key:?}", self.exchange.as_str());
-            make(&address).edit(|it| it.subject.clone_from(&address))
+            let queue = self.exchange.as_str().is_empty().then_some(key);
+            make(&address, queue).edit(|it| it.subject.clone_from(&address))
         })
     }
 }
@@ -351,17 +353,25 @@ impl ConfirmHandler {
                 Ok(())
             }
             PublishOutcome::Unroutable(reply) => {
-                let fault = ticket.address.fault(|address| {
-                    let remedy = "bind a queue, or correct to.routing_key";
-                    Fault::new(FaultKind::Other, format!("no queue matches {address}"), remedy)
+                let fault = ticket.address.fault(|address, queue| {
+                    let (cause, remedy) = match queue {
+                        Some(queue) => (
+                            format!("the broker has no queue {queue:?}"),
+                            format!("create the queue {queue:?}, or start the program that declares it"),
+                        ),
+                        None => (format!("no queue matches {address}"), "bind a queue".to_owned()),
+                    };
+                    Fault::new(FaultKind::Other, cause, format!("{remedy}, or correct to.routing_key"))
                         .because(format!("{reply}, {address}"))
                 });
                 Err(reported::unroutable(&self.reporter, fault))
             }
             PublishOutcome::Nacked => {
-                let fault = ticket.address.fault(|address| {
+                let fault = ticket.address.fault(|address, queue| {
+                    let queue = queue
+                        .map_or_else(|| format!("a queue that is bound to {address}"), |it| format!("queue {it:?}"));
                     let remedy = format!(
-                        "if a queue that is bound to {address} is full, let its consumers catch up, or raise its \
+                        "if {queue} is full, let its consumers catch up, or raise its \
                          limit; otherwise start broker nodes that are down"
                     );
                     Fault::new(FaultKind::Other, "a queue in the broker is full or has no leader", remedy)

@@ -58,7 +58,8 @@ impl Connection {
         let limit = uri.connection_timeout().unwrap_or(CONNECT_TIMEOUT);
         let opened = match resolve(uri, options).await {
             Ok(addresses) => {
-                within(limit, Box::pin(Self::handshake(uri, &addresses, settings, options, token, purpose))).await
+                let handshake = Box::pin(Self::handshake(uri, &addresses, settings, options, token, purpose));
+                timeout(limit, handshake).await.unwrap_or_else(|_| Err(silence(limit, uri.management_port_remedy())))
             }
             Err(fault) => Err(fault.into()),
         };
@@ -201,11 +202,13 @@ pub(crate) async fn within<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, BrokerError>>,
 ) -> Result<T, BrokerError> {
-    timeout(limit, work).await.unwrap_or_else(|_| {
-        let cause = format!("no answer within {} s", limit.as_secs_f32());
-        let remedy = "check whether the broker is overloaded, or another service listens on this port";
-        Err(BrokerError::with_remedy(FaultKind::Connection, cause, remedy))
-    })
+    timeout(limit, work).await.unwrap_or_else(|_| Err(silence(limit, None)))
+}
+
+fn silence(limit: Duration, remedy: Option<&str>) -> BrokerError {
+    let cause = format!("no answer within {} s", limit.as_secs_f32());
+    let remedy = remedy.unwrap_or("check whether the broker is overloaded, or another service listens on this port");
+    BrokerError::with_remedy(FaultKind::Connection, cause, remedy)
 }
 
 /// Connects and logs in. Returns the broker's `open` frame and its dialect, which is detected unless `kind` is given.

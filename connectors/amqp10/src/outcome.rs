@@ -23,6 +23,13 @@ impl Dialect {
         Some(Err(match state {
             DeliveryState::Received(_) => return None,
             DeliveryState::Accepted(_) => return Some(Ok(())),
+            // Only an exchange has bindings.
+            DeliveryState::Released(_) if self.routes_by_bindings && to.starts_with("/queues/") => {
+                reported::unroutable(
+                    reporter,
+                    quoting(|to| format!("the broker has no queue at {to:?}"), "create it, or correct to.address"),
+                )
+            }
             DeliveryState::Released(_) if self.routes_by_bindings => reported::unroutable(
                 reporter,
                 quoting(|to| format!("no queue is bound to {to:?}"), "create or bind the queue, or correct to.address"),

@@ -34,7 +34,9 @@ pub(crate) async fn log_in(
         _ => ("ANONYMOUS", String::new(), "set user and password"),
     };
     exchange_headers(stream, SASL_HEADER).await.map_err(|error| {
-        error.fault.or_remedy(if uri.is_tls() {
+        error.fault.or_remedy(if let Some(remedy) = uri.management_port_remedy() {
+            remedy
+        } else if uri.is_tls() {
             "check that this port serves AMQP 1.0 and that the broker accepts tls.cert_file"
         } else {
             "use a port that serves AMQP 1.0 without TLS, usually 5672, or write amqps:// if this one expects TLS"

@@ -166,6 +166,17 @@ impl BrokerUri {
         self.mechanism
     }
 
+    /// Returns the remedy for a failed handshake, if the port is a default one of RabbitMQ's management page.
+    pub const fn management_port_remedy(&self) -> Option<&'static str> {
+        match self.port() {
+            15671 | 15672 => Some(
+                "this port is that of RabbitMQ's management page, which speaks HTTP; write the port of AMQP in the URI, \
+                 usually 5672, or 5671 with amqps://",
+            ),
+            _ => None,
+        }
+    }
+
     /// Returns a warning for each part that is probably a mistake, such as an ignored parameter.
     pub fn warnings(&self) -> impl Iterator<Item = String> + '_ {
         let of_path = self.virtual_host.is_empty().then(|| {

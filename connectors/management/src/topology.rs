@@ -55,6 +55,18 @@ impl Topology {
         self.exchanges.contains_key(name)
     }
 
+    /// Returns the key and the queue of each binding by which a topic or direct exchange passes on some of these keys.
+    pub fn bound_queues(&self, exchange: &str, keys: &Keys) -> Vec<(&str, &str)> {
+        let Some(exchange) = self.exchanges.get(exchange) else { return Vec::new() };
+        let matches = |binding: &&Binding| match exchange.kind.as_str() {
+            "topic" => keys.may_match(&binding.key),
+            "direct" => keys.contains(&binding.key),
+            _ => false,
+        };
+        let bindings = exchange.bindings.iter().filter(|binding| binding.is_to_queue).filter(matches);
+        bindings.map(|binding| (binding.key.as_str(), binding.destination.as_str())).collect()
+    }
+
     /// Returns a sentence for each thing that can't be seen, with its consequence and the remedy. `needs_consumers`
     /// says whether the caller uses what queues report of their consumers.
     pub fn unseen(&self, needs_consumers: bool) -> Vec<String> {

@@ -28,8 +28,8 @@ pub use self::history::{EVERY, History, HistoryExcerpt, KEPT, MAX_SERIES, Sample
 pub use self::host::Hosts;
 use super::read_gate::BlockingReadGate;
 use crate::bridge::{
-    Audience, BridgeView, Disclosure, FullStatus, Problem, PullStatus, RecentRefusal, RouteBalance, SetAsideQueue,
-    SharedRoutes, StatusReport,
+    Audience, BridgeView, Disclosure, FullStatus, Problem, PullStatus, RecentRefusal, RouteBalance, RouteModes,
+    SetAsideQueue, SharedRoutes, StatusReport,
 };
 use crate::config::{HttpConfig, QueueManagerConfig};
 use crate::mqqb::Moment;
@@ -105,6 +105,7 @@ struct StatusJson {
     pulls: Vec<PullStatus>,
     balances: Vec<RouteBalance>,
     bridges: SharedRoutes,
+    modes: RouteModes,
     /// The refusals of the last hour.
     refused_lately: Vec<RecentRefusal>,
     /// The cause of each outcome in `refusals`, for their table.
@@ -170,7 +171,8 @@ impl Page {
     }
 
     fn status(&self) -> StatusJson {
-        let FullStatus { report, problems, pulls, balances, bridges, .. } = self.view.full_status(Audience::Anyone);
+        let FullStatus { report, problems, pulls, balances, bridges, modes, .. } =
+            self.view.full_status(Audience::Anyone);
         let outcomes = report.refusals.iter().map(|refusal| &refusal.outcome);
         let refusal_causes =
             outcomes.filter_map(|outcome| Some((outcome.clone(), explain_refusal(outcome)?.0))).collect();
@@ -182,6 +184,7 @@ impl Page {
             pulls,
             balances,
             bridges,
+            modes,
             refused_lately: self.view.recent_refusals(),
             refusal_causes,
         }

@@ -487,6 +487,13 @@ const failureColumns = [
 const named = (title, ...below) => [name(title), el('span', { class: 'sub' }, below)];
 
 /**
+ * Returns a route's security mode, as the end of the line below its name.
+ * @param {{name: string}} route
+ * @returns {string}
+ */
+const modeOf = (route) => (status.modes?.[route.name] ? ` · ${status.modes[route.name]}` : '');
+
+/**
  * Returns what a route waits for, in the words of mqbridge status.
  * @param {{name: string, state: string}} route
  * @returns {string | null}
@@ -516,7 +523,7 @@ function needsAttention(route) {
 
 function drawRoutes() {
   const columns = [
-    { head: 'Route', cls: 'name', cell: (route) => named(route.name, code(route.queue), ' → ', name(route.connector)) },
+    { head: 'Route', cls: 'name', cell: (route) => named(route.name, code(route.queue), ' → ', name(route.connector), modeOf(route)) },
     { head: 'State', cls: 'state-column', cell: routeState },
     { head: 'Accepted', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('route', route.name)[0], ofBalance(route, 'accepted')) },
     { head: 'Delivered', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('route', route.name)[1], ofBalance(route, 'delivered')) },
@@ -537,7 +544,7 @@ const perSecond = (number) => [rate(number), number === null ? null : el('span',
 
 function drawReturnRoutes() {
   const columns = [
-    { head: 'Route', cls: 'name', cell: (route) => named(route.name, code(route.queue), ' on ', name(route.connector)) },
+    { head: 'Route', cls: 'name', cell: (route) => named(route.name, code(route.queue), ' on ', name(route.connector), modeOf(route)) },
     { head: 'State', cls: 'state-column', cell: routeState },
     { head: 'Accepted', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('return-route', route.name)[0], ofBalance(route, 'accepted')) },
     { head: 'Accepted per second', cls: 'chart', cell: (route) => curve(hourOf('return-route', route.name, 0), null, 'messages accepted per second', '/s') },

@@ -58,12 +58,37 @@ impl Connections {
             }
             name => self.pool.open(key, Guid::NULL, || self.locator.locate(name.clone()).map_err(note)).await,
         };
-        let session = opened.map_err(|error| self.explain(key, error))?;
+        let session = match opened {
+            Ok(session) => session,
+            // Boxed, because few callers get here.
+            Err(error) => return Err(Box::pin(self.explain_address(key, name, error)).await),
+        };
         // Acknowledgments go back to their sender, wherever its name leads.
         if !is_order_queue(name) {
             self.watches.add(&self.locator, key, name, &session, reloads);
         }
         Ok(session)
+    }
+
+    /// Like [`Self::explain`], and casts doubt on an address that the bridge knows only from the machine's sessions.
+    async fn explain_address(&self, key: &str, name: &FormatName, error: Unreachable) -> NoSession {
+        let (failure, machine) = (self.explain(key, error), known_machine(name));
+        let Some(ip) = self.locator.last_ip(name) else { return failure };
+        if !matches!(self.locator.addresses_of(machine).await, Ok(None)) {
+            return failure;
+        }
+        let (first, last) = if self.locator.has_directory() {
+            ("", "reload")
+        } else {
+            ("add [directory] with kind = \"file\" to the main file, ", "restart the bridge")
+        };
+        let remedy = format!(
+            "the bridge tries {ip} only because the machine has last sent from there; if that is the address of a proxy, \
+             {first}list the machine in the directory, as with mqbridge directory add-machine {machine} --name NAME \
+             --address ADDRESS, and {last}; otherwise "
+        );
+        let fault = failure.fault.edit(|it| it.remedy.iter_mut().for_each(|usual| usual.insert_str(0, &remedy)));
+        NoSession { fault, ..failure }
     }
 
     /// Finds the fault behind an error of the pool.

@@ -32,6 +32,8 @@ pub(crate) enum LocateError {
         "{0}; check the name servers and the name, or add the machine to [addresses] in the main configuration file"
     )]
     MachineName(String),
+    #[error("{0:?} is not a host name, because it has a port")]
+    Port(String),
     /// No host name that is listed for the machine resolves. Holds the resolver's last message.
     #[error("{0}")]
     ListedHost(String),
@@ -43,6 +45,9 @@ impl From<LocateError> for Fault {
             LocateError::Directory(_) => (error.to_string(), "check the directory"),
             LocateError::UnknownQueue(_) | LocateError::UnknownMachine(_) => {
                 (error.to_string(), "add it to the directory, or use a DIRECT= name")
+            }
+            LocateError::Port(_) => {
+                (error.to_string(), "write only the machine's name in the queue's name, and its port in [addresses]")
             }
             LocateError::MachineName(why) | LocateError::ListedHost(why) => {
                 // Only the resolver's words tell a wrong name from a failure of DNS.
@@ -277,6 +282,9 @@ impl Locator {
         }
         match self.listed_machine(host).await {
             Ok(Some(machine)) => self.addresses(&machine).await,
+            Ok(None) if host.parse().is_ok_and(|it: MachineAddress| it.port.is_some()) => {
+                Err(LocateError::Port(host.to_owned()))
+            }
             Ok(None) => resolve_machine(bare(host)).await,
             // An open session stays until the directory says that its machine has moved.
             Err(error) if self.needs_all_hosts || self.may_have_entry(host) => Err(error.into()),

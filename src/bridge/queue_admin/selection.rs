@@ -68,7 +68,7 @@ pub(super) struct Selection {
     pub(super) total: u64,
     /// The number of damaged messages that were skipped.
     pub(super) unreadable: u64,
-    admin: QueueAdmin,
+    pub(super) admin: QueueAdmin,
     purpose: Purpose,
     /// Those that need no decoding come first.
     filters: Vec<Filter>,

@@ -12,6 +12,8 @@ use super::{QueueAdmin, QueueError, Selector, time};
 const MAX_GROUPS: usize = 200;
 /// The number of messages from which the count takes longer than a commit.
 const LONG_SCAN: u64 = 10_000;
+/// The most messages of a queue that the status reads.
+const SAMPLE: u64 = 2000;
 const OTHER_REASONS: &str = "other reasons; select these messages with --where to see them";
 
 /// The failed messages of one route that have one reason.
@@ -52,29 +54,54 @@ pub(crate) struct Summary {
     groups: HashMap<GroupKey, Tally>,
     /// The latest reason, with and without its numbers. Messages fail in bursts.
     last_reason: (String, String),
+    /// Whether the messages that have failed since the start are left out.
+    only_earlier: bool,
+    skipped: u64,
     pub(crate) messages: u64,
 }
 
 impl QueueAdmin {
     pub(crate) fn begin_summary(&self, name: &str, selector: &Selector) -> Result<Summary, QueueError> {
-        let mut selection = self.select(name, selector, Purpose::Failures)?;
+        let selection = self.select(name, selector, Purpose::Failures)?;
         if let Some(queue) = selection.queue().filter(|queue| !queue.kind.holds_failed_messages()) {
             return Err(QueueError::Senseless(format!("the messages in {} have not failed", queue.name)));
         }
-        selection.skip_frames();
         if selection.total > LONG_SCAN {
             self.store.prepare_for_scan();
         }
-        Ok(Summary { selection, groups: HashMap::new(), last_reason: Default::default(), messages: 0 })
+        Ok(Summary::new(selection, false))
+    }
+
+    /// Counts the first messages of a queue, for the status. Blocks on the disk.
+    pub(crate) fn first_failures(&self, queue: &str, only_earlier: bool) -> Result<Vec<FailureGroup>, QueueError> {
+        let mut summary = Summary::new(self.select_in(self.find(queue)?, Vec::new())?, only_earlier);
+        while summary.messages + summary.skipped < SAMPLE && summary.step()? {}
+        Ok(summary.groups())
     }
 }
 
 impl Summary {
+    fn new(mut selection: Selection, only_earlier: bool) -> Self {
+        selection.skip_frames();
+        Self {
+            selection,
+            groups: HashMap::new(),
+            last_reason: Default::default(),
+            only_earlier,
+            skipped: 0,
+            messages: 0,
+        }
+    }
+
     /// Counts the next messages, and returns whether there may be more.
     pub(crate) fn step(&mut self) -> Result<bool, QueueError> {
         let Some(queue) = self.selection.read()? else { return Ok(false) };
         while let Some(message) = self.selection.pop(&queue)? {
             let stored = &message.stored;
+            if self.only_earlier && self.selection.admin.store.is_new(stored.position) {
+                self.skipped += 1;
+                continue;
+            }
             let (reason, at) = stored.reason.as_ref().map_or(("", stored.received_at), |why| (&why.reason, why.at));
             if self.last_reason.0 != reason {
                 self.last_reason = (reason.to_owned(), with_numbers_hidden(reason));

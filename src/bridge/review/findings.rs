@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use connector_management::{Keys, Queue, Reach, RestingPlace, Topology};
 
+use super::removal::RemovalCommands;
 use crate::config::promise::BrokerFacts;
 use crate::config::reply_to::queue_name;
 use crate::config::{
-    Accepts, Delivery, LEDGER_BYTES, ReturnOptions, ReturnRoute, Route, RouteOptions, UnroutablePolicy,
+    Accepts, Delivery, LEDGER_BYTES, ManagementConfig, ReturnOptions, ReturnRoute, Route, RouteOptions,
+    UnroutablePolicy,
 };
 use crate::telemetry::text::exact_span;
 
@@ -22,7 +24,7 @@ pub(crate) struct Finding {
     pub(crate) key: String,
     pub(crate) cause: String,
     pub(crate) effect: &'static str,
-    pub(crate) remedy: &'static str,
+    pub(crate) remedy: String,
     pub(crate) routes: Vec<String>,
     /// Whether no message of the routes can arrive.
     pub(crate) stops_routes: bool,
@@ -30,7 +32,7 @@ pub(crate) struct Finding {
 
 pub(super) struct Findings<'a> {
     topology: &'a Topology,
-    ignore_queues: &'a [String],
+    management: &'a ManagementConfig,
     by_key: BTreeMap<String, Finding>,
     /// The routes with a queue that is unknown or discards messages, even if that is intended.
     discarding: BTreeSet<String>,
@@ -96,16 +98,20 @@ const DELAYED_RETRY: Advice = Advice {
     effect: "later ones overtake them after a failure",
     remedy: "set delayed-retry-type to disabled in its policy",
 };
+const FOREIGN_MESSAGES: Advice = Advice {
+    effect: "its consumers get the messages of another route",
+    remedy: "if that is intended, name the queue in management.ignore_queues, and otherwise run: ",
+};
 const SLOW_TAKEOVER: Advice = Advice {
     effect: "a takeover can take a minute",
     remedy: "set consumer-disconnected-timeout to 1000 in its policy",
 };
 
 impl<'a> Findings<'a> {
-    pub(super) const fn new(topology: &'a Topology, ignore_queues: &'a [String]) -> Self {
+    pub(super) const fn new(topology: &'a Topology, management: &'a ManagementConfig) -> Self {
         Self {
             topology,
-            ignore_queues,
+            management,
             by_key: BTreeMap::new(),
             discarding: BTreeSet::new(),
             losing_dead_letters: BTreeSet::new(),
@@ -165,6 +171,48 @@ impl<'a> Findings<'a> {
                 self.about(queue, &route.name, "counts no priority as 4, above MSMQ's default of 3", BELOW_NATIVE);
             } else if queue.has_max_priority() && route.from.accepts != Accepts::Transactional {
                 self.about(queue, &route.name, "counts no priority as 0, below MSMQ's default of 3", ABOVE_NATIVE);
+            }
+        }
+    }
+
+    /// Finds the bindings that a route has probably declared with an earlier key, and that lead another route's messages
+    /// into its queue. The broker does not say who has made a binding.
+    pub(super) fn of_former_bindings(&mut self, routes: &[(&Route, &RouteOptions)]) {
+        let topology = self.topology;
+        let own_queue = |&(route, options): &(_, _)| {
+            let queue = Route::declarations(route, options)?.into_iter().next()?;
+            Some((queue.name, (route, queue.binding?)))
+        };
+        let owners: BTreeMap<_, _> = routes.iter().filter_map(own_queue).collect();
+        let undeclared = |exchange: &str, keys: &Keys| {
+            let mut bindings = topology.bound_queues(exchange, keys);
+            let is_other = |own: &(String, String), key| own.0 != exchange || own.1 != key;
+            bindings.retain(|(key, queue)| owners.get(*queue).is_some_and(|(_, own)| is_other(own, *key)));
+            bindings
+        };
+        // Thousands of routes can share an exchange, and most exchanges have no such binding.
+        let mut exchanges: BTreeSet<_> = routes.iter().map(|(route, _)| &route.to.exchange).collect();
+        exchanges.retain(|exchange| !undeclared(exchange, &Keys::Like("#".to_owned())).is_empty());
+        for (sender, options) in routes.iter().filter(|(route, _)| exchanges.contains(&route.to.exchange)) {
+            let Some((exchange, keys)) = sender.exchange_and_keys() else { continue };
+            for (key, queue) in undeclared(&exchange, &keys) {
+                let Some((owner, _)) = owners.get(queue) else { continue };
+                // An operator may have bound the queue for a route that has none, but then not with the owner's keys too.
+                let has_own_keys =
+                    owner.exchange_and_keys().is_some_and(|(own, it)| own == exchange && it.may_match(key));
+                if !(options.declare || has_own_keys) || owner.name == sender.name || self.is_ignored(queue) {
+                    continue;
+                }
+                let cause = format!(
+                    "queue {queue:?} is also bound to exchange {exchange:?} with {key:?}, which matches keys of route {}",
+                    sender.name
+                );
+                let management = self.management;
+                let finding = self.add(format!("{queue}\n{exchange}\n{key}"), &owner.name, cause, FOREIGN_MESSAGES);
+                if finding.remedy == FOREIGN_MESSAGES.remedy {
+                    finding.remedy +=
+                        &RemovalCommands::new(&management.uris, Some(management)).unbind(&exchange, key, queue);
+                }
             }
         }
     }
@@ -233,12 +281,17 @@ impl<'a> Findings<'a> {
 
     fn about(&mut self, queue: &Queue, route: &str, cause: &str, advice: Advice) {
         let name = queue.name();
-        if !self.ignore_queues.iter().any(|ignored| ignored == name) {
+        if !self.is_ignored(name) {
             self.add(format!("{name}\n{}", advice.effect), route, format!("queue {name:?} {cause}"), advice);
         }
     }
 
+    fn is_ignored(&self, queue: &str) -> bool {
+        self.management.ignore_queues.iter().any(|ignored| ignored == queue)
+    }
+
     fn add(&mut self, key: String, route: &str, cause: String, Advice { effect, remedy }: Advice) -> &mut Finding {
+        let remedy = remedy.to_owned();
         let new = Finding { key: key.clone(), cause, effect, remedy, routes: Vec::new(), stops_routes: false };
         let finding = self.by_key.entry(key).or_insert(new);
         if finding.routes.last().is_none_or(|last| last != route) {

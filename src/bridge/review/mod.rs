@@ -2,7 +2,9 @@
 //! bridge share this.
 
 mod findings;
+pub(crate) mod leftovers;
 mod order;
+mod removal;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -64,17 +66,19 @@ pub(crate) fn client(
 }
 
 impl Review {
-    /// Reviews the routes of the connector whose broker has `topology`.
+    /// Reviews the routes of the connector whose broker has `topology`. May read the connector's file of URIs.
     pub(crate) fn new<'a>(
         topology: &Topology,
-        ignore_queues: &[String],
+        management: &ManagementConfig,
         from_msmq: impl Iterator<Item = (&'a Route, &'a RouteOptions)>,
         to_msmq: impl Iterator<Item = (&'a ReturnRoute, &'a ReturnOptions)>,
     ) -> Self {
-        let (mut findings, mut waits) = (Findings::new(topology, ignore_queues), BTreeMap::new());
+        let (mut findings, mut waits) = (Findings::new(topology, management), BTreeMap::new());
         let (mut promises, mut has_consumers) = (BTreeMap::new(), false);
         let mut keeps_expired = BTreeMap::new();
         let shows_all = topology.unseen(false).is_empty();
+        let from_msmq: Vec<_> = from_msmq.collect();
+        findings.of_former_bindings(&from_msmq);
         for (route, options) in from_msmq {
             let target = route.exchange_and_keys();
             let reach = target.as_ref().map(|(exchange, keys)| topology.reach(exchange, keys));

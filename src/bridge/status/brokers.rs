@@ -117,13 +117,14 @@ pub(super) async fn read(
     config: &ManagementConfig,
     clock: Clock,
 ) -> Result<Review, Fault> {
-    let (topology, ignore_queues) = (review::read(config, clock).await?, config.ignore_queues.clone());
+    let topology = review::read(config, clock).await?;
+    let config = config.clone();
     let compare = move || {
         let from_msmq = active.routes.entries().iter().filter(|route| route.config.to.connector == connector);
         let to_msmq = active.return_routes.iter().filter(|route| route.config.from.connector == connector);
         Review::new(
             &topology,
-            &ignore_queues,
+            &config,
             from_msmq.map(|route| (&route.config, &route.options)),
             to_msmq.map(|route| (&route.config, &route.options)),
         )

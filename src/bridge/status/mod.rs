@@ -16,6 +16,7 @@ pub(super) mod snapshot;
 mod summary;
 mod time_limits;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use connector_api::Status;
@@ -23,6 +24,7 @@ use tokio::task::JoinSet;
 
 use self::brokers::BrokerReviews;
 use self::heartbeat::Heartbeat;
+use self::problems::kept::KeptCauses;
 use self::reconnects::Reconnects;
 use self::refusals::RefusalTimes;
 use self::report::{QueueStatus, StatusReport};
@@ -37,7 +39,7 @@ use crate::bridge::routes::redaction::Audience;
 use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::route_state::{RouteState, RouteStates};
-use crate::config::Destination;
+use crate::config::{Destination, Protection, SecurityMode};
 use crate::directory::Directory;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
@@ -45,6 +47,9 @@ use crate::net::{Clock, Sessions, Stop};
 use crate::store::{Store, WriterLiveness};
 use crate::telemetry::Counters;
 use crate::telemetry::tap::{TapReader, TooManyTaps};
+
+/// The `security.mode` of each route, by its name.
+pub(crate) type RouteModes = BTreeMap<String, String>;
 
 /// A handle for querying a running bridge: status, health, statistics and queues.
 pub struct BridgeView {
@@ -68,6 +73,7 @@ pub struct BridgeView {
     reconnects: Reconnects,
     heartbeat: Heartbeat,
     refusal_times: Mutex<RefusalTimes>,
+    kept_causes: KeptCauses,
     reviews: BrokerReviews,
 }
 
@@ -116,6 +122,7 @@ impl BridgeView {
             reconnects,
             heartbeat: Heartbeat::new(clock.now()),
             refusal_times: Mutex::default(),
+            kept_causes: KeptCauses::default(),
             reviews: BrokerReviews::default(),
             name,
             guid,
@@ -146,6 +153,16 @@ impl BridgeView {
         let mut names: Vec<_> = to_broker.chain(to_msmq).cloned().collect();
         names.sort();
         names
+    }
+
+    fn modes(&self) -> RouteModes {
+        let active = self.active_routes.now();
+        let from_msmq =
+            active.routes.entries().iter().map(|it| (&it.config.name, it.config.mode == SecurityMode::Transparent));
+        let to_msmq =
+            active.return_routes.iter().map(|it| (&it.config.name, it.config.protection == Protection::Transparent));
+        let word = |is_transparent| if is_transparent { "transparent" } else { "non-transparent" };
+        from_msmq.chain(to_msmq).map(|(name, is_transparent)| (name.clone(), word(is_transparent).to_owned())).collect()
     }
 
     pub(crate) fn attach_tap(&self, route: Option<String>, bodies: bool) -> Result<TapReader<'_>, TooManyTaps> {

@@ -29,7 +29,7 @@ pub(super) async fn check(
     let to_msmq: Vec<_> = to_msmq.map(|route| (route, config.options.return_route(&route.name))).collect();
     let Review { findings, unseen, waits, promises, .. } = Review::new(
         &topology,
-        &management.ignore_queues,
+        management,
         from_msmq.iter().map(|(route, options)| (*route, options)),
         to_msmq.iter().map(|(route, options)| (*route, options)),
     );

@@ -15,8 +15,8 @@ use serde_json::json;
 
 use self::client::{Mode, SendError, SendRequest, deliver, own_queue};
 use super::context::{CommandContext, Exit, report_failure};
-use super::files;
 use super::output::CommandOutput;
+use super::{files, format_name};
 use crate::bridge::Credentials;
 use crate::config::problem::Escaped;
 use crate::config::{ParseQuantityError, parse_time};
@@ -42,7 +42,7 @@ pub enum BodyAs {
 #[derive(Args, Clone, Debug)]
 pub struct SendArgs {
     /// The queue, such as 'DIRECT=OS:bridge01\private$\orders'
-    #[arg(long, value_name = "FORMATNAME", value_parser = FormatName::from_str)]
+    #[arg(long, value_name = "FORMATNAME", value_parser = format_name::parse)]
     pub to: FormatName,
 
     /// Connect to this machine instead of the one in the queue's name, as HOST or HOST:PORT. PUBLIC= and PRIVATE= names need it
@@ -91,11 +91,11 @@ pub struct SendArgs {
     pub correlation_id: Option<MessageId>,
 
     /// The response queue
-    #[arg(long, value_name = "FORMATNAME", value_parser = FormatName::from_str)]
+    #[arg(long, value_name = "FORMATNAME", value_parser = format_name::parse)]
     pub response_queue: Option<FormatName>,
 
     /// The queue for acknowledgment messages
-    #[arg(long, value_name = "FORMATNAME", value_parser = FormatName::from_str)]
+    #[arg(long, value_name = "FORMATNAME", value_parser = format_name::parse)]
     pub admin_queue: Option<FormatName>,
 
     /// The application-specific number

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::{figure, oldest};
-use crate::bridge::{FullStatus, Problem, PullStatus, RouteBalance, SharedRoutes, StatusReport};
+use crate::bridge::{FullStatus, Problem, PullStatus, RouteBalance, RouteModes, SharedRoutes, StatusReport};
 use crate::commands::layout::{Table, wrapped};
 use crate::telemetry::text::counted;
 
@@ -15,6 +15,7 @@ pub(super) struct Routes<'a> {
     /// A bare report has none, and neither has that of an older bridge. The routes' counters then take their place.
     pub(super) balances: &'a [RouteBalance],
     pub(super) bridges: &'a SharedRoutes,
+    pub(super) modes: &'a RouteModes,
 }
 
 struct Row<'a> {
@@ -54,8 +55,8 @@ fn shown_state<'a>(state: &'a str, role: Option<&'a String>) -> &'a str {
 }
 
 impl<'a> Routes<'a> {
-    pub(super) fn of(FullStatus { report, problems, pulls, balances, bridges, .. }: &'a FullStatus) -> Self {
-        Self { report, problems, pulls, balances, bridges }
+    pub(super) fn of(FullStatus { report, problems, pulls, balances, bridges, modes, .. }: &'a FullStatus) -> Self {
+        Self { report, problems, pulls, balances, bridges, modes }
     }
 
     pub(super) fn needing_attention(&self) -> Vec<&'a str> {
@@ -169,6 +170,19 @@ impl<'a> Routes<'a> {
         table
     }
 
+    /// A column would leave too little room for the names.
+    fn write_modes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let transparent = self.modes.iter().filter(|(_, mode)| *mode == "transparent");
+        let transparent: Vec<_> = transparent.map(|(route, _)| route.as_str()).collect();
+        let text = match transparent.len() {
+            _ if self.modes.is_empty() => return Ok(()),
+            0 => "all routes are non-transparent".to_owned(),
+            count if count == self.modes.len() => "all routes are transparent".to_owned(),
+            _ => format!("transparent routes: {}; the others are non-transparent", transparent.join(", ")),
+        };
+        write!(f, "\n{}", wrapped(&text))
+    }
+
     /// Writes one line for all routes that have the same bridges in the same roles.
     fn write_bridges(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut groups = BTreeMap::<Vec<_>, Vec<_>>::new();
@@ -199,6 +213,7 @@ impl fmt::Display for Routes<'_> {
             }
         }
         write!(f, "{table}")?;
+        self.write_modes(f)?;
         // Transactional messages for other machines stay with their senders, and so are in no balance.
         if self.row_without_route().is_none() && self.report.rejected_without_route > 0 {
             writeln!(f, "\n{} matched no route", counted(self.report.rejected_without_route, "message"))?;

@@ -13,6 +13,7 @@ pub type Amqp091Config = BrokerConfig<UriSource>;
 pub(super) const KIND: BrokerKind = BrokerKind {
     name: "amqp091",
     protocol: "AMQP 0-9-1",
+    brokers: "RabbitMQ",
     read,
     own_keys: &[],
     typical_keys: &[],

@@ -1,6 +1,7 @@
 //! What the rest of the configuration needs to know about a kind of broker.
 
 use super::{AnyConnector, ConnectorOptions, KINDS};
+use crate::config::problem::Quoted;
 use crate::config::raw::Section;
 use crate::config::target::TargetForm;
 
@@ -13,6 +14,8 @@ pub(crate) struct BrokerKind {
     pub(crate) name: &'static str,
     /// The protocol, for the summary.
     pub(in crate::config) protocol: &'static str,
+    /// The brokers to choose it for.
+    pub(super) brokers: &'static str,
     pub(super) read: ReadSection,
     /// The keys that other kinds refuse with a pointer to this one.
     pub(super) own_keys: &'static [&'static str],
@@ -29,10 +32,18 @@ pub(crate) struct BrokerKind {
 impl BrokerKind {
     /// Reads `type`. Guesses a misspelled one, so that it causes one error instead of one for each key.
     pub(super) fn of_section(entry: &Section<'_>) -> &'static Self {
-        if let Some(kind) = entry.choice("type", &KINDS.map(|kind| (kind.name, kind))) {
-            return kind.value;
-        }
-        if !entry.has("type") {
+        if let Some(text) = entry.text("type") {
+            if let Some(kind) = KINDS.into_iter().find(|kind| kind.name == text.value) {
+                return kind;
+            }
+            // The nearest spelling says nothing about the broker.
+            let choices = KINDS.map(|kind| format!("\"{}\" for {}", kind.name, kind.brokers)).join(", or ");
+            entry.error(
+                "type",
+                text.line,
+                format!("{} is not a type of connector; write {choices}", Quoted(&text.value)),
+            );
+        } else if !entry.has("type") {
             entry.missing("type", &format!("write type = {}", Self::names(|_| true)));
         }
         let is_likely = |kind: &&Self| kind.own_keys.iter().chain(kind.typical_keys).any(|key| entry.has(key));

@@ -82,8 +82,11 @@ impl MonitoredBridge {
             let output = self.command(false).await;
             let field = |name| problems[0][name].as_str().unwrap_or_default();
             let lines = format!("problem: {}\n  -> {}\n", field("text"), field("remedy"));
+            // The page leaves out the reasons of failed messages, which can quote them.
+            let kinds = |all: &Value| all.as_array().unwrap().iter().map(|it| it["kind"].clone()).collect::<Vec<_>>();
             if field("text").contains(wanted)
-                && page["problems"] == problems
+                && page["problems"][0] == problems[0]
+                && kinds(&page["problems"]) == kinds(&problems)
                 && words(&output).starts_with(&words(&lines))
             {
                 return problems[0].take();

@@ -219,7 +219,7 @@ fn status_has_one_line_for_each_route() {
         assert_eq!(report.iter().filter(|line| line.contains(route)).count(), 1, "{status}");
     }
     assert!(words(&status).contains(" waits for broker 2 - 2 - - "), "{status}");
-    assert!(report.len() < 40, "{status}");
+    assert!(report.len() < 42, "{status}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Faults of RabbitMQ, and of the way to it.
 
+use std::net::TcpListener;
 use std::time::Duration;
 
 use lapin::ExchangeKind;
@@ -7,10 +8,11 @@ use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueuePurgeOptions
 use lapin::types::{AMQPValue, FieldTable};
 use testkit::{PrivateBroker, SharedBroker};
 
-use super::{Drill, WAIT};
+use super::{Drill, HTTP, WAIT};
 use crate::harness::broker::{Publisher, QueueConsumer, declare_durable, unique};
 use crate::harness::process::{return_route, route, status, until};
 use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
 use crate::pulling::fixture::proxy_to;
 
 /// No test sends a message there.
@@ -184,4 +186,39 @@ fn a_missing_permission_and_a_memory_alarm() {
     assert_eq!(status(&drill.setup)["routes"][0]["state"], "forwarding", "JSON is released");
     broker.rabbitmqctl(&["set_vm_memory_high_watermark", "0.8"]).unwrap();
     drill.recovers(problem, "resolved");
+}
+
+#[test]
+fn a_missing_queue_of_the_default_exchange() {
+    let (uri, queue) = (SharedBroker::uri().unwrap(), unique("reader"));
+    let drill = Drill::start("missing-default-queue", &uri, &[("orders", &route("orders", "", &queue, "", ""))]);
+    drill.send("orders", 1);
+    let (cause, remedy) = (format!("the broker has no queue {queue:?}"), format!("create the queue {queue:?}"));
+    let problem = drill.expect(&cause, "messages wait in the bridge", &remedy);
+    assert_eq!(drill.count("bind"), 0);
+    runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
+    drill.recovers(problem, "resolved");
+}
+
+/// Like RabbitMQ's web server, the listener waits in silence for the end of a request.
+#[test]
+fn the_port_of_the_management_page() {
+    let uri = SharedBroker::uri().unwrap();
+    // A developer's own RabbitMQ can have one of the two ports.
+    let listener = [15672, 15671].into_iter().find_map(|port| TcpListener::bind(("127.18.3.1", port)).ok()).unwrap();
+    let wrong = format!("amqp://guest:guest@{}/%2f?connection_timeout=1000", listener.local_addr().unwrap());
+    for (name, kind) in [("management-port", "amqp091"), ("management-port-amqp10", "amqp10")] {
+        let route = "[from]\nqueue = 'q'\n[to]\nconnector = 'rabbit'\n".to_owned()
+            + if kind == "amqp10" { "address = 'q'" } else { "exchange = 'amq.topic'" };
+        let setup = Setup::with_broker(&wrong, HTTP, &[("orders", &route)]);
+        setup.edit("amqp091", kind);
+        let drill = Drill::on(name, setup);
+        let problem = drill.expect("127.18.3.1", WAIT, "which speaks HTTP; write the port of AMQP");
+        assert_eq!(drill.count("overloaded"), 0);
+        // The shared broker may lack the plugin for AMQP 1.0.
+        if kind == "amqp091" {
+            drill.correct("mqbridge.toml", &wrong, &uri);
+            drill.recovers(problem, "reloaded");
+        }
+    }
 }

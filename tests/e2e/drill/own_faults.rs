@@ -1,11 +1,14 @@
 //! Faults of the bridge's own machine and files.
 
 use std::fs;
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::Duration;
 
 use testkit::SharedBroker;
 
-use super::{Drill, HTTP};
-use crate::harness::process::{BridgeProcess, route};
+use super::{Drill, HTTP, Opened, field};
+use crate::harness::process::{BridgeProcess, TIMEOUT, eventually_within, route};
 use crate::harness::setup::Setup;
 use crate::volume::Volume;
 
@@ -57,4 +60,24 @@ fn a_start_after_a_crash_says_so_once() {
     };
     let stop = |bridge: BridgeProcess| assert!(bridge.stop().success());
     assert_eq!([crashes(BridgeProcess::kill), crashes(stop), crashes(stop)], [0, 1, 0]);
+}
+
+/// It takes the minute that senders must be turned away for.
+#[test]
+fn no_file_descriptor_for_a_connection() {
+    let drill = Drill::on("no-descriptors", setup());
+    drill.wait_for(&["event=ready"]);
+    let limit = |files: &str| {
+        let arguments = [format!("--pid={}", drill.bridge.pid()), format!("--nofile={files}:")];
+        assert!(Command::new("prlimit").args(arguments).status().unwrap().success());
+    };
+    limit("3");
+    let _sender = TcpStream::connect(drill.bridge.address).unwrap();
+    let is_opened = |line: &String| line.contains("event=problem_opened") && line.contains("cannot accept connections");
+    let line = eventually_within(TIMEOUT + Duration::from_mins(1), "the problem", || {
+        drill.lines().into_iter().find(is_opened)
+    });
+    assert!(line.contains("Too many open files") && line.contains("raise LimitNOFILE="), "{line}");
+    limit("1024");
+    drill.recovers(Opened(format!(" problem={} ", field(&line, "problem"))), "resolved");
 }

@@ -1,18 +1,23 @@
 //! Faults of Windows machines, and messages that a route refuses.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
+use mqbridge::mqqb::session::{SendToken, SessionSettings};
+use mqbridge::mqqb::wire::Guid;
+use mqbridge::net::{Clock, dial};
 use serde_json::Value;
 use test_support::machine::FakeQueueManager;
+use test_support::relay::relay;
 use testkit::{ScapyServer, SharedBroker};
 
 use super::{Drill, HTTP, http};
 use crate::harness::broker::{Publisher, QueueConsumer, unique};
-use crate::harness::process::{RETURNING, return_route, route, status, until};
+use crate::harness::process::{BridgeProcess, RETURNING, TIMEOUT, mqbridge, return_route, route, status, until};
 use crate::harness::sender::{deliver, message, message_to, now, runtime};
-use crate::harness::setup::Setup;
+use crate::harness::setup::{Builder, Setup};
 use crate::pulling::fixture::{Application, PullSetup, WRONG_PASSWORD, pulling, windows};
 
 const KEPT: &str = "1 message from 127.0.0.1 failed (can be replayed)";
@@ -218,4 +223,58 @@ fn a_refused_cipher_and_a_wrong_key_are_two_problems() {
     std::fs::copy(state(&former, "qm.pem"), state(&drill.setup, "qm-key.former-1.pem")).unwrap();
     drill.command(&["reload", "--config", "mqbridge.toml"]);
     drill.replay(key);
+}
+
+#[test]
+fn a_proxy_on_the_machine_of_the_bridge() {
+    const OWN: [u8; 4] = [127, 18, 2, 1];
+    let (runtime, mut machine) = (tokio::runtime::Runtime::new().unwrap(), FakeQueueManager::new("win01"));
+    let uri = SharedBroker::uri().unwrap();
+    let builder = Builder::with_broker(&uri).impatient().settings(HTTP).listen(SocketAddr::from((OWN, 1801)));
+    let mut drill = Drill::on("proxy", builder.route("orders", &route("orders", "amq.topic", "new", "", "")).build());
+    // The route refuses it, and the sender leaves before it has acknowledged the final acknowledgment.
+    let mut order = crate::harness::orders_route::transactional(1);
+    order.user.source_queue_manager = machine.guid;
+    runtime.block_on(async {
+        machine.switch_on().await;
+        let (proxy, settings) = (relay(OWN, drill.bridge.address).await, SessionSettings::new(machine.guid));
+        let mut session = dial(Clock::start(), &[proxy], Guid::NULL, settings, TIMEOUT).await.unwrap();
+        session.send(SendToken(0), order.to_packet().unwrap(), true).unwrap();
+        session.acknowledged().await.unwrap();
+    });
+    let command = format!("mqbridge directory add-machine {} --name NAME --address ADDRESS", machine.guid);
+    let line = drill.wait_for(&["event=problem_", "127.18.2.1:1801: this address leads back to the caller itself"]);
+    for words in ["the bridge tries 127.18.2.1 only because", "the address of a proxy", "add [directory]", &command] {
+        assert!(line.contains(words), "{line}");
+    }
+
+    drill.setup.append("[directory]\nkind = 'file'\n");
+    let command = command.replace("NAME", "win01").replace("ADDRESS", &machine.address.to_string());
+    drill.command(&command.split(' ').skip(1).chain(["--config", "mqbridge.toml"]).collect::<Vec<_>>());
+    drill.bridge.signal("TERM");
+    assert!(drill.bridge.wait().success());
+    let restarted = BridgeProcess::spawn(mqbridge(&["run", "--config", drill.setup.config().to_str().unwrap()]));
+    runtime.block_on(machine.wait_for(1));
+    until("the acknowledgments have left", || status(&drill.setup)["final_acks_owed"] == 0);
+    assert_eq!(drill.kinds(), ["refused-kept"]);
+    assert!(restarted.stop().success());
+}
+
+#[test]
+fn a_port_in_the_name_of_a_queue() {
+    let (runtime, mut machine) = (tokio::runtime::Runtime::new().unwrap(), FakeQueueManager::new("win01"));
+    let (uri, queue) = (SharedBroker::uri().unwrap(), unique("replies"));
+    runtime.block_on(async {
+        machine.switch_on().await;
+        let publisher = Publisher::connect(&uri).await;
+        publisher.declare(&queue, None).await;
+        publisher.publish(&queue, BasicProperties::default(), b"reply").await;
+    });
+    let wrong = format!(r"DIRECT=TCP:{}\private$\replies", machine.address);
+    let drill = Drill::start("port-in-name", &uri, &[("replies", &return_route(&queue, &wrong, "", ""))]);
+    let problem = drill.expect("because it has a port", "1 message waiting", "its port in [addresses]");
+    drill.setup.append(&format!("[addresses]\nwin01 = '{}'\n", machine.address));
+    drill.correct("routes/replies.toml", &wrong, &machine.queue("replies"));
+    runtime.block_on(machine.wait_for(1));
+    drill.recovers(problem, "resolved, emptied or replaced");
 }

@@ -30,8 +30,8 @@ fn start(http: &str) -> StatusPageFixture {
     let exchange = unique("page");
     let application = runtime().block_on(QueueConsumer::declare(&uri, &exchange));
     let aside = route("aside", "", &unique("nowhere"), "", "") + "\n[on_failure]\nunroutable = \"dead-letter\"\n";
-    let setup =
-        Setup::with_broker(&uri, "", &[("orders", &route("orders", &exchange, "x", "", "")), ("aside", &aside)]);
+    let orders = route("orders", &exchange, "x", "", "") + "[security]\nmode = 'transparent'";
+    let setup = Setup::with_broker(&uri, "", &[("orders", &orders), ("aside", &aside)]);
     let ports = PortBlock::claim().unwrap();
     let address = format!("127.0.0.1:{}", ports.port(0));
     setup.append(&format!("\n[http]\nlisten = \"{address}\"\n{http}\n"));
@@ -59,6 +59,8 @@ fn the_page_shows_live_activity() {
     wait(&mut browser, "document.querySelectorAll('#routes tbody tr').length === 2");
     wait(&mut browser, "document.getElementById('readiness').innerText === '● ready'");
     assert_eq!(text(&mut browser, "#name"), "bridge01");
+    let modes = "[...document.querySelectorAll('#routes tbody th')].map(it => it.innerText.split(' · ')[1]).join()";
+    assert_eq!(browser.evaluate(modes).unwrap(), "non-transparent,transparent");
 
     // The counters update.
     let accepted = "[...document.querySelectorAll('#routes tbody tr')].find(it => it.innerText.startsWith('orders')).children[2].innerText";

@@ -126,7 +126,8 @@ fn errors_in_names_and_connectors_are_reported_with_line_and_remedy() {
         ),
         (
             MAIN.replace("amqp091", "stomp"),
-            "mqbridge.toml:5: connectors.rabbit.type: \"stomp\" is not \"amqp091\" or \"amqp10\"",
+            "mqbridge.toml:5: connectors.rabbit.type: \"stomp\" is not a type of connector; write \"amqp091\" for RabbitMQ, or \"amqp10\" for \
+             a broker that needs AMQP 1.0",
         ),
         (
             MAIN.replace("type = \"amqp091\"\n", ""),

@@ -26,7 +26,8 @@ fn all_files_are_checked_at_once() {
             "mqbridge.toml:3: queue_manager.nmae: unknown key; did you mean \"name\"?",
             "mqbridge.toml:4: connectors.rabbit.uris: is missing; write uris = [\"amqp://user:password@host:5672/%2f\"], or \
          uri_file",
-            "mqbridge.toml:5: connectors.rabbit.type: \"amqp\" is not \"amqp091\" or \"amqp10\"; did you mean \"amqp10\"?",
+            "mqbridge.toml:5: connectors.rabbit.type: \"amqp\" is not a type of connector; write \"amqp091\" for RabbitMQ, or \"amqp10\" for \
+             a broker that needs AMQP 1.0",
             "routes/a.toml:1: not TOML: unclosed table, expected `]`",
             "routes/b.toml:2: from.queue: a string is expected, not an integer",
             "routes/b.toml:4: to.connector: there is no connector \"rabit\"; did you mean \"rabbit\"?",

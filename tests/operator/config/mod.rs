@@ -4,6 +4,7 @@ mod amqp10;
 mod azure;
 mod bodies;
 mod destinations;
+mod doubtful_names;
 mod errors;
 mod files;
 mod misplaced;

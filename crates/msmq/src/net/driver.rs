@@ -16,6 +16,7 @@ use super::handler::{MessageHandler, SessionHandler, SettlementHandle, Settlemen
 use super::ports::canonical;
 use super::session_handle::{CloseReasonCell, SendRequest, SessionHandle, WAITING};
 use super::sessions::{SessionPermit, SessionRole};
+use super::turned_away::Caller;
 use super::unsettled::Unsettled;
 use super::{Clock, Peer, ReceivedMessage, Sessions, Stop};
 use crate::Moment;
@@ -35,6 +36,8 @@ pub struct LinkSettings {
 
 /// The slowest tolerated transfer rate in bytes per second, allowed on top of the slow-sender timeout.
 const SLOWEST_RATE: u64 = 8 * 1024;
+
+pub(super) const NO_ROOM: &str = "refused: the limit queue_manager.max_sessions is reached";
 
 /// Sending pauses while this many bytes are waiting to be written.
 const MAX_OUTPUT: usize = 1024 * 1024;
@@ -83,6 +86,8 @@ pub(super) struct SessionDriver {
     called: bool,
     /// Whether the session was refused because the session limit is reached.
     is_over_session_limit: bool,
+    /// The queue manager that has asked for this session, until one of its messages is settled.
+    unserved: Option<Caller>,
 }
 
 struct SentMessage {
@@ -183,6 +188,7 @@ impl SessionDriver {
             caller,
             called,
             is_over_session_limit: false,
+            unserved: None,
         }
     }
 
@@ -199,6 +205,7 @@ impl SessionDriver {
             // The caller may be gone during shutdown.
             let _ = caller.send(Err(ended.to_string()));
         }
+        self.note_attempt(&ended);
         self.flush_and_shut_down(&mut writer).await;
         self.log(&ended);
     }
@@ -422,30 +429,37 @@ impl SessionDriver {
     /// Handles the peer's first frame. A session slot is reserved only now, so that silent connections use none.
     fn on_first_frame(&mut self, now: Moment, frame: &Frame) {
         self.progress = HandshakeProgress::Speaking;
-        if let Ok(Packet::Establish(request)) = Packet::decode(frame)
-            && self.reception.stands_in_for(request.server)
-        {
-            self.settings.session.local = request.server;
-            self.session.answer_as(request.server);
+        if let Ok(Packet::Establish(EstablishConnection { client, server, .. })) = Packet::decode(frame) {
+            self.unserved = Some(Caller { address: self.peer.address.ip(), machine: client, server });
+            if self.reception.stands_in_for(server) {
+                self.settings.session.local = server;
+                self.session.answer_as(server);
+            }
         }
         if !self.permit.has_capacity() {
             self.is_over_session_limit = true;
-            let reason = "refused: the limit queue_manager.max_sessions is reached".to_owned();
-            self.session = Session::refusing_acceptor(self.settings.session, reason, now);
+            self.session = Session::refusing_acceptor(self.settings.session, NO_ROOM.to_owned(), now);
         }
     }
 
     fn settle(&mut self, told: SettlementNotice) {
         let now = self.clock.now();
         let mut next = Some(told);
+        let mut is_held = false;
         // One store commit settles many messages; drain them all so that they share one acknowledgment.
         while let Some(told) = next {
             match told {
                 SettlementNotice::Settled { receipt, size, how } => {
                     self.unsettled.remove(size);
                     self.session.settle(now, receipt, how);
+                    if !is_held {
+                        self.note_served();
+                    }
                 }
-                SettlementNotice::Hold(why) => self.session.close(now, CloseCause::Local(why)),
+                SettlementNotice::Hold(why) => {
+                    is_held = true;
+                    self.session.close(now, CloseCause::Local(why));
+                }
             }
             next = self.told.1.try_recv().ok();
         }
@@ -531,6 +545,32 @@ impl SessionDriver {
     fn count(&self, ended: &DisconnectReason) {
         let cause = if self.is_over_session_limit { cause::NO_ROOM } else { ended.word() };
         self.permit.ended(cause, ended.malformed());
+    }
+
+    fn note_served(&mut self) {
+        if let Some(caller) = self.unserved.take() {
+            self.permit.sessions.turned_away.forget(caller);
+        }
+    }
+
+    /// Records a connection that has ended before any of its messages was settled.
+    fn note_attempt(&mut self, ended: &DisconnectReason) {
+        let Some(caller) = self.unserved else { return };
+        let has_sent = !self.unsettled.is_empty() || !self.input.bytes.is_empty();
+        let cause = match ended {
+            DisconnectReason::Shutdown => return,
+            // A peer that leaves without a message had nothing to send, or was a health check.
+            DisconnectReason::Session(CloseCause::Idle(_))
+            | DisconnectReason::PeerClosed(_)
+            | DisconnectReason::Io(_)
+                if !has_sent =>
+            {
+                return self.note_served();
+            }
+            DisconnectReason::Session(CloseCause::Local(_)) if self.is_over_session_limit => cause::NO_ROOM,
+            _ => ended.word(),
+        };
+        self.permit.sessions.turned_away.note(caller, cause, ended.to_string(), self.clock.now());
     }
 }
 

@@ -7,6 +7,7 @@ use tokio::task::JoinSet;
 
 use super::driver::{ConnectionRole, SessionDriver};
 use super::ports::{ListenError, open_port, open_tcp};
+use super::turned_away::Caller;
 use super::{Clock, LinkSettings, Peer, SessionHandler, Sessions, Stop};
 use crate::wire::Guid;
 
@@ -56,12 +57,14 @@ impl Listener {
             tokio::select! {
                 accepted = self.socket.accept() => match accepted {
                     Ok((stream, address)) => {
+                        sessions.turned_away.forget(Caller::UNKNOWN);
                         let peer = Peer { address, local: local_address(&stream, self.address), queue_manager: Guid::NULL };
                         let link = SessionDriver::new(clock, settings, Arc::clone(&reception), peer, &sessions, ConnectionRole::Acceptor);
                         links.spawn(link.run(stream, shutdown.clone()));
                     }
                     Err(error) => {
                         tracing::warn!(event = "accept_failed", reason = %error, "a connection could not be accepted");
+                        sessions.turned_away.note(Caller::UNKNOWN, "not-accepted", error.to_string(), clock.now());
                         sessions.make_room();
                         clock.sleep(ACCEPT_PAUSE).await;
                     }

@@ -28,6 +28,7 @@ mod sender;
 mod session_handle;
 mod sessions;
 mod stop;
+mod turned_away;
 mod unsettled;
 
 pub use clock::Clock;
@@ -59,6 +60,8 @@ pub use sender::{Sender, SenderError};
 pub use session_handle::{SendRequest, SessionHandle};
 pub use sessions::{SessionLimits, SessionReport, SessionRole, Sessions};
 pub use stop::{Stop, StopSwitch};
+#[doc(hidden)]
+pub use turned_away::TurnedAway;
 
 #[doc(hidden)]
 pub use crate::compat::net::*;

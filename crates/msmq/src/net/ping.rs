@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use tokio::net::UdpSocket;
 
+use super::counters::cause;
+use super::driver::NO_ROOM;
 use super::ports::{ListenError, canonical, open_udp};
+use super::turned_away::Caller;
 use super::{Clock, Sessions, Stop};
 use crate::wire::{Guid, Ping};
 
@@ -57,7 +60,14 @@ impl PingResponder {
                 }
             };
             let Some(request) = datagram.get(..length).and_then(Ping::decode) else { continue };
-            let answer = request.response(own, !sessions.has_room()).encode();
+            let is_refused = !sessions.has_room();
+            if is_refused {
+                // Such a machine never connects, so this is the only sign of it.
+                let caller =
+                    Caller { address: canonical(from).ip(), machine: request.queue_manager, server: Guid::NULL };
+                sessions.turned_away.note(caller, cause::NO_ROOM, NO_ROOM.to_owned(), clock.now());
+            }
+            let answer = request.response(own, is_refused).encode();
             if let Err(error) = self.socket.send_to(&answer, from).await {
                 tracing::debug!(event = "ping_failed", peer = %canonical(from), reason = %error, "a ping could not be answered");
             }

@@ -23,7 +23,7 @@ fn remedy(source: &io::Error) -> &'static str {
     match source.kind() {
         _ if !cfg!(target_os = "linux") => "",
         io::ErrorKind::AddrInUse => {
-            "; another program, perhaps another bridge, uses the port: \"ss -ltnp\" shows which"
+            "; another program, perhaps another bridge, uses the port: \"ss -lntup\" shows which"
         }
         io::ErrorKind::AddrNotAvailable => "; this machine has no such address: [::] listens on all its addresses",
         io::ErrorKind::PermissionDenied => "; ports below 1024 require root or CAP_NET_BIND_SERVICE",

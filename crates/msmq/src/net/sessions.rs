@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Notify, watch};
 
 use super::counters::{SessionCounters, SessionCounts};
+use super::turned_away::{TurnedAway, TurnedAwayTable};
 use super::{Peer, SessionHandle};
 use crate::Moment;
 use crate::wire::{Guid, Malformed};
@@ -18,6 +19,7 @@ pub struct Sessions {
     opened: Arc<watch::Sender<()>>,
     pub(super) tally: Arc<SessionCounters>,
     pub(super) unsettled_bytes: Arc<AtomicUsize>,
+    pub(super) turned_away: Arc<TurnedAwayTable>,
 }
 
 /// The limits on incoming connections.
@@ -131,7 +133,7 @@ impl SessionRole {
 /// A connection's entry in the session registry; removed when dropped.
 #[derive(Debug)]
 pub(super) struct SessionPermit {
-    sessions: Sessions,
+    pub(super) sessions: Sessions,
     number: u64,
     pub(super) evicted: Arc<Notify>,
 }
@@ -139,8 +141,8 @@ pub(super) struct SessionPermit {
 impl Sessions {
     /// Creates an empty registry with these limits.
     pub fn new(places: SessionLimits) -> Self {
-        let (state, opened, tally, unsettled_bytes) = Default::default();
-        Self { state, places, opened, tally, unsettled_bytes }
+        let (state, opened, tally, unsettled_bytes, turned_away) = Default::default();
+        Self { state, places, opened, tally, unsettled_bytes, turned_away }
     }
 
     /// Returns the limits.
@@ -161,6 +163,12 @@ impl Sessions {
     /// Returns the session counters since startup.
     pub fn tally(&self) -> SessionCounts {
         self.tally.read()
+    }
+
+    /// Shows each queue manager whose latest attempts have all failed to `keep`, and forgets those that it declines.
+    #[doc(hidden)]
+    pub fn retain_turned_away(&self, keep: impl FnMut(&TurnedAway) -> bool) {
+        self.turned_away.retain(keep);
     }
 
     /// Returns the number of connections that have not completed the handshake.

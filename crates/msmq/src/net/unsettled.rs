@@ -35,6 +35,10 @@ impl Unsettled {
         self.has_room
     }
 
+    pub(super) const fn is_empty(&self) -> bool {
+        self.messages == 0
+    }
+
     pub(super) fn add(&mut self, size: usize) {
         (self.messages, self.bytes) = (self.messages + 1, self.bytes + size);
         self.update(self.total.fetch_add(size, Ordering::Relaxed) + size);

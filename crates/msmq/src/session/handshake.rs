@@ -55,6 +55,9 @@ impl Session {
     fn handle_answer(&mut self, answer: &EstablishConnection) -> Result<(), CloseCause> {
         let SessionState::WaitingForAnswer { server, asked } = self.state else { return Ok(()) };
         let own = self.settings.local;
+        if answer.internal.refused && answer.server == own && !server.is_null() && server != own {
+            return Err(CloseCause::Local("this address leads back to the caller itself".to_owned()));
+        }
         if answer.internal.refused {
             return Err(CloseCause::Refused);
         }

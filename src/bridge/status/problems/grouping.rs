@@ -1,17 +1,15 @@
 //! Makes one problem of all symptoms of one cause.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
 
 use super::diagnosis::Diagnosis;
 use super::observations::{ConnectorFault, DestinationFault, Observations, RouteFault, StoreFault, WaitingPlace};
-use super::{Audience, Problem, broker_settings, conflicts, named_routes, refusals, stalls};
-use crate::bridge::queue_admin::QueueKind;
+use super::{Audience, Problem, broker_settings, conflicts, kept, named_routes, refusals, stalls, turned_away};
 use crate::bridge::queues::outgoing::state::OutgoingState;
 use crate::bridge::services::disk_watch::{DISK_HUNG, HUNG_AFTER};
-use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::status::refusals::RECENT;
 use crate::bridge::status::report::QueueStatus;
@@ -21,9 +19,6 @@ use crate::store::StoreError;
 use crate::telemetry::text::{counted, span, without_numbers};
 use crate::telemetry::warnings::RESTORE_STATE;
 use crate::telemetry::{LostState, ReloadFailure};
-
-/// The most replay commands that one problem shows. `mqbridge queue failed` has all routes.
-const MAX_COMMANDS: usize = 10;
 
 /// When a destination that reports its failure counts as stalled. The alert `MqbridgeDestinationStalled` has the same
 /// threshold.
@@ -51,13 +46,14 @@ pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
     let by_cause = grouped(destinations, destination_key);
     problems.extend(by_cause.into_iter().filter_map(|(key, faults)| destination(&key, &faults, seen)));
     problems.extend(seen.directory.as_ref().map(|fault| directory(fault, seen.audience)));
+    problems.extend(turned_away::problems(seen));
     problems.extend(seen.conflicts.iter().map(conflicts::problem));
     problems.extend(seen.reload.as_ref().map(reload));
     problems.extend(seen.queues.iter().filter(|queue| queue.has_no_route()).map(queue_without_route));
     problems.extend(seen.refusals.iter().map(|group| refusals::problem(group, seen)));
     problems
         .extend(seen.reviews.iter().flat_map(|(connector, review)| broker_settings::problems(connector, review, seen)));
-    problems.extend(["refused-kept", "set-aside", "dead-letters"].into_iter().filter_map(|kind| kept(kind, seen)));
+    problems.extend(kept::KINDS.into_iter().filter_map(|kind| kept::problem(kind, seen)));
     problems
 }
 
@@ -337,40 +333,6 @@ fn queue_without_route(queue: &QueueStatus) -> Problem {
             .counting(queue.messages);
     problem.facts.queues = vec![name.clone()];
     problem
-}
-
-/// Returns the kind of problem that the messages in a queue are, if they are kept for an operator.
-pub(super) fn kept_as(queue: &QueueStatus) -> Option<&'static str> {
-    match queue.name.as_str() {
-        REFUSED | UNSENDABLE => Some("refused-kept"),
-        _ if queue.kind == QueueKind::SubQueue.word() => Some("set-aside"),
-        _ if queue.kind == QueueKind::DeadLetter.word() => Some("dead-letters"),
-        _ => None,
-    }
-}
-
-/// Reports the refused messages that are kept, the set-aside messages, or the dead letters, unless the problems
-/// of their causes have them all.
-fn kept(kind: &str, seen: &Observations) -> Option<Problem> {
-    let explained = |queue: &QueueStatus| -> u64 {
-        seen.refusals.iter().filter(|group| group.queues.contains(&queue.name)).map(|group| group.kept).sum()
-    };
-    let queues = seen.queues.iter().filter(|queue| kept_as(queue) == Some(kind) && queue.messages > explained(queue));
-    let total = Some(queues.clone().fold(0, |sum, queue| (queue.messages - explained(queue)).saturating_add(sum)))
-        .filter(|total| *total > 0)?;
-    let (cause, failure) = match kind {
-        "refused-kept" => ("messages were not accepted", "did not pass the checks on arrival"),
-        "set-aside" => ("messages could not be forwarded", "the bridge could not forward"),
-        _ => ("messages could not be delivered", "the bridge could not deliver"),
-    };
-    let effect = counted(total, "failed message");
-    let text = format!("{effect} that {failure}");
-    let remedy = "mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good";
-    let commands: BTreeSet<_> = queues.filter_map(|queue| seen.replay.get(&queue.name)).collect();
-    let mut problem = Problem::new(kind, cause, &effect, remedy).worded(&text).counting(total);
-    problem.replay = commands.into_iter().take(MAX_COMMANDS).cloned().collect();
-    problem.facts.has_kept_messages = true;
-    Some(problem)
 }
 
 fn timestamp(seconds: u64) -> jiff::Timestamp {

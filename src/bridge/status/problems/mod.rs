@@ -8,6 +8,7 @@ mod broker_settings;
 mod conflicts;
 mod diagnosis;
 mod grouping;
+pub(super) mod kept;
 pub(super) mod lifecycle;
 mod observations;
 mod older_report;
@@ -15,17 +16,18 @@ mod refusals;
 mod stalls;
 #[cfg(test)]
 mod tests;
+mod turned_away;
 
 use std::sync::PoisonError;
 
 use serde::{Deserialize, Serialize};
 
 use self::observations::Observations;
-use super::BridgeView;
 use super::pulls::PullStatus;
 use super::refusals::RecentRefusal;
 use super::report::StatusReport;
 use super::sharing::SharedRoutes;
+use super::{BridgeView, RouteModes};
 use crate::bridge::encryption::key_use::KeyUse;
 pub(crate) use crate::bridge::routes::redaction::Audience;
 use crate::bridge::services::balance::RouteBalance;
@@ -101,6 +103,7 @@ pub(crate) struct FullStatus {
     pub(crate) pulls: Vec<PullStatus>,
     pub(crate) balances: Vec<RouteBalance>,
     pub(crate) bridges: SharedRoutes,
+    pub(crate) modes: RouteModes,
     /// Only for the operator, because it names senders.
     pub(crate) key_use: Vec<KeyUse>,
 }
@@ -118,14 +121,16 @@ struct ReceivedStatus {
     #[serde(default)]
     bridges: SharedRoutes,
     #[serde(default)]
+    modes: RouteModes,
+    #[serde(default)]
     key_use: Vec<KeyUse>,
 }
 
 impl From<ReceivedStatus> for FullStatus {
     /// An older bridge sends no problems, so derive them from its report, which lacks stalls and recent refusals.
-    fn from(ReceivedStatus { report, problems, pulls, balances, bridges, key_use }: ReceivedStatus) -> Self {
+    fn from(ReceivedStatus { report, problems, pulls, balances, bridges, modes, key_use }: ReceivedStatus) -> Self {
         let problems = problems.unwrap_or_else(|| grouping::problems(&Observations::of_report(&report)));
-        Self { report, problems, pulls, balances, bridges, key_use }
+        Self { report, problems, pulls, balances, bridges, modes, key_use }
     }
 }
 
@@ -138,6 +143,7 @@ impl BridgeView {
             pulls: self.pulls(),
             balances: self.balances(),
             bridges: self.shared_routes(),
+            modes: self.modes(),
             key_use: if audience == Audience::Operator { self.key_use() } else { Vec::new() },
         }
     }

@@ -1,5 +1,5 @@
-//! Collects what is wrong with a bridge. It runs all the time, so it looks only at counts in memory, and copies
-//! nothing that is healthy.
+//! Collects what is wrong with a bridge. It runs all the time, so it reads the disk only for the details of a
+//! problem, and copies nothing that is healthy.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use connector_api::{Fault, FaultKind, Status};
 use super::Audience;
 use super::conflicts::{self, Conflicts};
 use super::stalls::Stalls;
-use crate::bridge::queue_admin::QueueKind;
+use crate::bridge::queue_admin::{FailureGroup, QueueKind};
 use crate::bridge::queues::outgoing::stall::Stall;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::bridge::routes::active_routes::ActiveRoutes;
@@ -20,6 +20,7 @@ use crate::bridge::status::report::{ConnectorStatus, DirectoryStatus, QueueStatu
 use crate::bridge::status::route_health::{Obstacle, RouteHealth};
 use crate::config::{Acknowledge, Destination};
 use crate::mqqb::Moment;
+use crate::net::TurnedAway;
 use crate::store::{Store, StoreError, VolumeSpace};
 use crate::telemetry::refusal_causes::RefusalGroup;
 use crate::telemetry::wait::{Awaited, STALL_THRESHOLD};
@@ -58,6 +59,9 @@ pub(super) struct Observations {
     pub(super) replay: BTreeMap<String, String>,
     /// The commands that replay the failed messages of one route, for the running routes that have refused some.
     pub(super) route_replay: BTreeMap<String, String>,
+    /// The routes and reasons of the failed messages that `refusals` lacks, by queue.
+    pub(super) kept_causes: BTreeMap<String, Vec<FailureGroup>>,
+    pub(super) turned_away: Vec<TurnedAway>,
 }
 
 #[derive(Debug)]
@@ -137,7 +141,7 @@ impl BridgeView {
         }
         let queues = self.occupied_queues();
         let refusals = self.open_refusals();
-        Observations {
+        let seen = Observations {
             now,
             audience,
             is_damaged: self.store.is_damaged(),
@@ -163,7 +167,9 @@ impl BridgeView {
             refusals,
             replay: queues.iter().map(|queue| (queue.name.clone(), self.replay_command(&queue.name))).collect(),
             queues,
-        }
+            ..Observations::default()
+        };
+        Observations { kept_causes: self.kept_causes(&seen), turned_away: self.turned_away(&seen), ..seen }
     }
 
     fn route_replay(&self, route: &str, active: &ActiveRoutes) -> Option<(String, String)> {

@@ -2,7 +2,7 @@
 //! keeps none, it lasts until a reload changes what refused them, or for an hour.
 
 use super::Problem;
-use super::grouping::kept_as;
+use super::kept::kept_as;
 use super::observations::Observations;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::status::BridgeView;

@@ -26,6 +26,7 @@ const OTHER_LOGINS: [&str; 3] = ["connection_string", "connection_string_file", 
 pub(super) const KIND: BrokerKind = BrokerKind {
     name: "amqp10",
     protocol: "AMQP 1.0",
+    brokers: "a broker that needs AMQP 1.0",
     read,
     own_keys: &OTHER_LOGINS,
     typical_keys: &["user"],

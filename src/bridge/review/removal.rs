@@ -1,0 +1,45 @@
+//! The commands with which an operator removes a queue or binding from RabbitMQ.
+
+use connector_api::BrokerUri;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::config::{ManagementConfig, UriSource};
+use crate::telemetry::text::shell_quoted;
+
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+
+pub(super) struct RemovalCommands {
+    api: String,
+    virtual_host: String,
+}
+
+impl RemovalCommands {
+    /// Reads the file of URIs, if there is one.
+    pub(super) fn new(uris: &UriSource, management: Option<&ManagementConfig>) -> Self {
+        let uri = uris.brokers().ok().and_then(|uris| uris.into_iter().next());
+        let endpoint = uri.as_ref().map_or_else(|| "HOST:".to_owned(), BrokerUri::endpoint);
+        let usual_api = format!("http://{}:15672", endpoint.rsplit_once(':').map_or("", |(host, _)| host));
+        let virtual_host = uri.as_ref().map_or("VHOST", |uri| uri.virtual_host());
+        Self {
+            api: management.map_or(usual_api, |management| management.url.to_string()),
+            virtual_host: if virtual_host.is_empty() { "/" } else { virtual_host }.to_owned(),
+        }
+    }
+
+    pub(super) fn delete_queue(&self, queue: &str) -> String {
+        format!("rabbitmqctl delete_queue -p {} -- {}", shell_quoted(&self.virtual_host), shell_quoted(queue))
+    }
+
+    /// `rabbitmqctl` has no command for this.
+    pub(super) fn unbind(&self, exchange: &str, key: &str, queue: &str) -> String {
+        // The API names a binding by its encoded key, or by a tilde if that is empty.
+        let binding = if key.is_empty() { "~".to_owned() } else { encoded(key) };
+        let [host, exchange, queue, binding] = [&self.virtual_host, exchange, queue, &binding].map(encoded);
+        let url = format!("{}/api/bindings/{host}/e/{exchange}/q/{queue}/{binding}", self.api);
+        format!("curl -f -u ADMINISTRATOR -X DELETE {}", shell_quoted(&url))
+    }
+}
+
+fn encoded(part: &str) -> String {
+    utf8_percent_encode(part, RESERVED).collect()
+}
