@@ -18,7 +18,13 @@ pub(super) fn explain(error: &FormatNameError) -> String {
 fn with_backslashes(text: &str) -> Option<String> {
     const PRIVATE: &str = "private$";
     const GUID_LENGTH: usize = 36;
-    let (kind, rest) = text.split_once('=').filter(|_| !text.contains('\\'))?;
+    if text.contains(['\\', '/']) {
+        return None;
+    }
+    let Some((kind, rest)) = text.split_once('=') else {
+        // A path name, which the option would not take in quotes either.
+        return with_backslashes(&format!("DIRECT=OS:{text}")).filter(|name| !name.ends_with("QUEUE"));
+    };
     let name = if let Some(start) = rest.to_ascii_lowercase().find(PRIVATE) {
         let (machine, path) = rest.split_at(start);
         let (private, queue) = path.split_at(PRIVATE.len());
@@ -30,5 +36,5 @@ fn with_backslashes(text: &str) -> Option<String> {
         let (machine, number) = rest.split_at_checked(GUID_LENGTH)?;
         format!(r"{kind}={machine}\{number}")
     };
-    (!text.contains('/') && name.parse::<FormatName>().is_ok()).then_some(name)
+    name.parse::<FormatName>().is_ok().then_some(name)
 }

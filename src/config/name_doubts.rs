@@ -5,25 +5,30 @@ use std::net::IpAddr;
 use super::machine_address::{Host, MachineAddress};
 use super::queue_name::after;
 use super::queue_name_error::Misspelling;
-use super::routing_key::{BODY_CLASS, Placeholder};
 use crate::mqqb::wire::{DirectName, FormatName, Protocol, QueuePath};
 
-/// How AMQP 1.0, JMS and STOMP begin the name of a queue, topic or exchange.
-const BROKER_PREFIXES: [&str; 8] =
-    ["/queues/", "/queue/", "/amq/queue/", "/exchanges/", "/exchange/", "/topic/", "queue://", "topic://"];
+/// How AMQP 1.0, JMS and STOMP begin the name of a queue, and that of an exchange or topic.
+pub(super) const QUEUE_PREFIXES: [&str; 4] = ["/queues/", "/queue/", "/amq/queue/", "queue://"];
+pub(super) const EXCHANGE_PREFIXES: [&str; 4] = ["/exchanges/", "/exchange/", "/topic/", "topic://"];
 
 /// Returns whether a name has a wildcard of RabbitMQ, MQTT or ActiveMQ. A name such as `C#` has none.
 pub(super) fn has_wildcard(name: &str) -> bool {
     name.contains('*') || name.split(['.', '/', '\\']).any(|word| ["#", ">"].contains(&word))
 }
 
+/// Returns whether a name has a word in braces or percent signs. A GUID in braces is none.
 pub(super) fn has_placeholder(name: &str) -> bool {
-    Placeholder::names().chain([BODY_CLASS, "reply_to"]).any(|known| name.contains(&format!("{{{known}}}")))
+    let is_word = |word: &str| !word.is_empty() && word.bytes().all(|it| it.is_ascii_alphabetic() || it == b'_');
+    // The reader has replaced variables, so what is left of this form was escaped on purpose.
+    let name = name.replace("${", "");
+    [('{', '}'), ('%', '%')].into_iter().any(|(open, close)| {
+        name.match_indices(open).filter_map(|(at, _)| name[at + 1..].split_once(close)).any(|(word, _)| is_word(word))
+    })
 }
 
-/// Returns the name behind the prefix of another protocol.
-pub(super) fn broker_path(text: &str) -> Option<&str> {
-    let path = BROKER_PREFIXES.iter().find_map(|prefix| after(text, prefix))?;
+/// Returns the name behind one of the prefixes.
+pub(super) fn name_after<'a>(text: &'a str, prefixes: [&str; 4]) -> Option<&'a str> {
+    let path = prefixes.iter().find_map(|prefix| after(text, prefix))?;
     path.split('/').find(|part| !part.is_empty())
 }
 
@@ -34,8 +39,14 @@ pub(super) fn of_queue(text: &str) -> Option<Misspelling> {
         "MSMQ has no wildcards; write a route for each queue"
     } else if has_placeholder(text) {
         "the name of a queue in MSMQ has no placeholders; write a route for each queue"
-    } else if broker_path(queue).is_some() || queue.contains("://") {
+    } else if name_after(queue, QUEUE_PREFIXES).or(name_after(queue, EXCHANGE_PREFIXES)).is_some()
+        || queue.contains("://")
+    {
         r"MSMQ has no such addresses; write a name such as 'private$\orders'"
+    } else if queue.to_ascii_lowercase().contains("private$") {
+        r"only private$ between backslashes makes a queue private, as in 'win01\private$\orders'"
+    } else if queue.contains('@') && text.to_ascii_lowercase().contains(r"private$\") {
+        "only NServiceBus and Rebus write the machine after an @; leave that part out"
     } else {
         return None;
     };
@@ -54,7 +65,10 @@ pub(super) fn of_machine(text: &str) -> Option<Misspelling> {
     };
     let (what, meant) = match (name.address.parse(), name.protocol) {
         (Ok(address @ MachineAddress { port: Some(_), .. }), _) => {
-            let machine = if let Host::Name(machine) = &address.host { machine } else { "win01" };
+            let machine = match &address.host {
+                Host::Name(machine) if !machine.eq_ignore_ascii_case("localhost") => machine,
+                _ => "win01",
+            };
             let entry = format!("\"{machine}\" = \"{address}\"");
             return Some(Misspelling::Port { text, meant: on(Protocol::Os, machine, &name.queue), entry });
         }

@@ -3,9 +3,10 @@
 //!
 //! The broker would accept most such addresses as names, and the messages would then wait where no endpoint reads.
 
-use super::name_doubts::{broker_path, has_placeholder, has_wildcard};
+use super::name_doubts::{EXCHANGE_PREFIXES, QUEUE_PREFIXES, has_placeholder, has_wildcard, name_after};
 use super::problem::Quoted;
 use super::raw::{Located, Section};
+use crate::mqqb::wire::FormatName;
 
 /// What a key names in the broker.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,7 +38,8 @@ pub(super) fn warn(section: &Section<'_>, key: &'static str, text: &Located<Stri
 
 fn of_framework(text: &str, name: BrokerName) -> Option<String> {
     let (scheme, rest) = text.split_once(':').unwrap_or_default();
-    let last = rest.split('?').next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
+    let last =
+        rest.split('?').next().and_then(|path| path.trim_end_matches('/').rsplit('/').next()).unwrap_or_default();
     match (scheme.to_ascii_lowercase().as_str(), rest.starts_with("//")) {
         // `queue://name` is an address of ActiveMQ and IBM MQ.
         ("rabbitmq" | "rabbitmqs" | "amqp" | "amqps", true) | ("queue" | "exchange", false) => {
@@ -60,29 +62,44 @@ fn of_framework(text: &str, name: BrokerName) -> Option<String> {
 }
 
 fn of_notation(text: &str, name: BrokerName) -> Option<String> {
+    const ONLY_BINDINGS: &str =
+        "only a binding has wildcards; write the key that each message gets, as in \"orders.{label}\"";
+    let is_in_msmq = text.to_ascii_lowercase().contains("private$") || text.parse::<FormatName>().is_ok();
     let advice = match name {
         _ if text != text.trim() => "it begins or ends with a space; remove that",
-        _ if text.to_ascii_lowercase().contains(r"private$\") => {
-            "it looks like the path of a queue in MSMQ; write a name in the broker here"
-        }
+        _ if is_in_msmq => "it looks like the name of a queue in MSMQ; write a name in the broker here",
         _ if !name.takes_placeholders() && has_placeholder(text) => {
             "this key has no placeholders; write the name itself"
         }
         BrokerName::Exchange if ["amq.default", "(AMQP default)"].contains(&text) => {
             "the default exchange has the empty name; write exchange = \"\""
         }
-        BrokerName::RoutingKey if has_wildcard(text) => {
-            "only a binding has wildcards; write the key that each message gets, as in \"orders.{label}\""
-        }
+        BrokerName::QueueAsKey if text.is_empty() => "with the default exchange, this key must be the name of a queue",
+        BrokerName::RoutingKey if has_wildcard(text) => ONLY_BINDINGS,
+        BrokerName::Target if text.starts_with("/exchanges/") && has_wildcard(text) => ONLY_BINDINGS,
         // A key may be any text, and brokers with AMQP 1.0 have wildcards, lists and paths of their own.
         BrokerName::RoutingKey | BrokerName::Source | BrokerName::Target => return None,
-        _ if let Some(meant) = broker_path(text) => {
-            return Some(format!("AMQP 0-9-1 has no such addresses; write only the name {}", Quoted(meant)));
+        _ if let Some(remedy) = of_path(text, name) => {
+            return Some(format!("AMQP 0-9-1 has no such addresses; {remedy}"));
         }
-        _ if has_wildcard(text) || text.contains(',') => {
+        // The name of a .NET class has a comma and a space before its assembly.
+        _ if has_wildcard(text) || text.replace(", ", "").contains(',') => {
             "RabbitMQ has no wildcards or lists in this name; write one name, and a route for each further one"
         }
         _ => return None,
     };
     Some(advice.to_owned())
+}
+
+/// Returns the remedy for the address of another protocol.
+fn of_path(text: &str, name: BrokerName) -> Option<String> {
+    let queue = name_after(text, QUEUE_PREFIXES).map(Quoted);
+    let exchange = name_after(text, EXCHANGE_PREFIXES).map(Quoted);
+    Some(match (name, queue, exchange) {
+        (BrokerName::Exchange, Some(queue), _) => format!("write exchange = \"\" and routing_key = {queue}"),
+        (BrokerName::Exchange, _, Some(meant)) | (_, Some(meant), _) => format!("write only the name {meant}"),
+        (BrokerName::QueueAsKey, _, Some(exchange)) => format!("write exchange = {exchange}, and only the key here"),
+        (_, _, Some(exchange)) => format!("write the name of a queue that is bound to {exchange}"),
+        _ => text.contains("://").then(|| "write only a name in the broker".to_owned())?,
+    })
 }

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use crate::mqqb::wire::{FormatName, Protocol, QueuePath, QueueSuffix, SystemQueue};
 
+use super::machine_address::MachineAddress;
 use super::problem::{Escaped, Quoted, breaks_lines, with_backslash};
 use super::process::QueueManagerConfig;
 use super::queue_name_error::{Misspelling, QueueNameError};
@@ -69,12 +70,10 @@ pub(super) fn doubt(text: &str, machine: Option<&QueueManagerConfig>) -> Option<
     Some(format!("{text} is treated as a public queue; for this address of NServiceBus or Rebus write '{meant}'"))
 }
 
-/// Like [`doubt`], for a queue of another machine. The hint also replaces the error of an invalid name.
-pub(super) fn destination_doubt(text: &str) -> Option<Misspelling> {
+/// Like [`check_spelling`], for a queue of another machine.
+pub(super) fn destination_misspelling(text: &str) -> Option<Misspelling> {
     let is_valid = |text: &str| check_destination(text).is_ok() && text.parse::<FormatName>().is_ok();
-    let stray = || stray_characters(text).filter(|_| is_valid(&tidied(text)));
-    let of_valid = || is_valid(text).then(|| name_doubts::of_machine(text).or_else(|| name_doubts::of_queue(text)))?;
-    check_spelling(text).err().or_else(stray).or_else(of_valid)
+    check_spelling(text).err().or_else(|| stray_characters(text).filter(|_| is_valid(&tidied(text))))
 }
 
 fn local_misspelling(text: &str, machine: Option<&QueueManagerConfig>) -> Option<Misspelling> {
@@ -128,6 +127,10 @@ fn parse_exactly(text: &str, machine: Option<&QueueManagerConfig>) -> Result<Que
         && !machine.is_called(&address)
         && !is_with_domain(&address, &machine.name)
     {
+        if !address.parse().is_ok_and(|it: MachineAddress| it.port.is_none()) {
+            let why = r"its machine is no computer name; write only the path, such as 'private$\orders'";
+            return Err(QueueNameError::Invalid { text: text.to_owned(), why });
+        }
         return Err(QueueNameError::OtherMachine { text: text.to_owned(), machine: address });
     }
     let (name, suffix) = match &queue {

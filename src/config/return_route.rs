@@ -5,10 +5,11 @@ use crate::mqqb::wire::{FormatName, Protocol, QueuePath, QueueSuffix};
 use super::body::{BodyConversion, BodyWriting};
 use super::connector::Connectors;
 use super::framework::Framework;
+use super::name_doubts;
 use super::pasted_address::{self, BrokerName};
 use super::process::QueueManagerConfig;
 use super::queue_name::{
-    check_destination, check_name, check_single, check_spelling, destination_doubt, parse_with_hint,
+    check_destination, check_name, check_single, check_spelling, destination_misspelling, parse_with_hint,
 };
 use super::raw::Section;
 use super::replies::ReplyOptions;
@@ -340,7 +341,14 @@ fn read_to_msmq(
         );
     }
     let queue = queue.and_then(|text| {
-        parse_with_hint(to, "queue", &text, destination_doubt(&text.value), |text| destination(text, machine))
+        let hint = destination_misspelling(&text.value);
+        let has_hint = hint.is_some();
+        let queue = parse_with_hint(to, "queue", &text, hint, |text| destination(text, machine))?;
+        let doubt = name_doubts::of_machine(&text.value).or_else(|| name_doubts::of_queue(&text.value));
+        if let Some(doubt) = doubt.filter(|_| !has_hint && queue.value != Destination::ReplyTo) {
+            to.warning("queue", text.line, doubt.to_string());
+        }
+        Some(queue)
     });
     let delivery = to.choice(
         "delivery",

@@ -115,7 +115,7 @@ impl ReturnRoute {
     }
 
     /// Returns the queue that the route creates with `declare = true`, and the stream of its shared ledger.
-    fn topology(&self, options: &ReturnOptions) -> Vec<QueueDeclaration> {
+    pub(crate) fn topology(&self, options: &ReturnOptions) -> Vec<QueueDeclaration> {
         let source = queue(&self.from.queue);
         let source = if options.expects_other_bridges() { source.with_single_active_consumer() } else { source };
         std::iter::once(source).chain(options.ledger.as_deref().map(super::ledger::declaration)).collect()
@@ -182,7 +182,8 @@ pub(super) fn shared_bindings<'a>(routes: &'a [Route], options: &Options) -> Vec
             warnings.extend(other.map(|(other, _)| {
                 let text = format!(
                     "the route's queue is bound to exchange {} with {}, so it also gets messages of route {}; begin each \
-                     routing key with a word of its own, as in \"{{queue}}.{{label}}\"",
+                     routing key with a word of its own, as in \"{{queue}}.{{label}}\", or, if it is a fanout or headers \
+                     exchange, which ignores keys, give each route its own",
                     Quoted(exchange),
                     Quoted(&binding),
                     Quoted(&other.name)

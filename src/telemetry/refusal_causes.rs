@@ -38,7 +38,7 @@ const EXPLANATIONS: [(&str, &str, &str); 20] = [
     ("not-transactional-message", "messages come without a transaction", "let the sender use a transaction, or set from.transactional = \"both\""),
     ("hop-count", "messages go round in a loop of MSMQ routing servers", "correct the MSMQ routing links in Active Directory"),
     ("expired", "messages expire before they arrive", "synchronise the sender's clock and the bridge's, or raise TimeToReachQueue"),
-    ("too-large", "messages are larger than max_message", "raise max_message, up to 4 MiB"),
+    ("too-large", "messages are larger than max_message", "raise max_message, up to 4 MiB, and restart the bridge"),
     ("bad-signature", "messages have an invalid signature", "find out whether they were changed on their way, or the sender signs with the wrong key or omits its certificate"),
     ("wrong-owner", "the certificate is not registered for the sender", "if the sender is genuine, register the certificate in Active Directory, or with mqbridge directory add-cert"),
     ("untrusted", "from.trust rejects the certificate", "renew the certificate, or add its authority to from.trust"),

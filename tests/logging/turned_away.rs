@@ -143,6 +143,28 @@ async fn a_machine_beyond_max_sessions_is_a_problem_until_it_gets_a_session() {
 }
 
 #[tokio::test]
+async fn a_restart_with_a_higher_limit_ends_the_problem() {
+    let mut site = Site::start(setup("", ""), 1).await;
+    for is_raised in [false, true] {
+        let address = site.running.address;
+        let first = dial(Clock::start(), &[address], Guid::NULL, SessionSettings::new(OTHER), TIMEOUT).await.unwrap();
+        site.repeat(4, 30, async |number| {
+            until("only the first has a session", || site.running.report().sessions.len() == 1).await;
+            assert_eq!(is_taken(address, &message(number + 1)).await, is_raised);
+        })
+        .await;
+        site.rest().await;
+        assert_eq!(site.events("problem_opened").len(), usize::from(!is_raised));
+        first.close().await;
+        let Site { setup, log, running } = site;
+        running.bridge.stop().await.unwrap();
+        drop(log);
+        site = Site::start(setup, 2).await;
+    }
+    site.running.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
 async fn each_way_in_which_the_sessions_of_a_known_machine_fail_is_a_problem() {
     let (open, packet) = (handshake(MACHINE, Guid::NULL), message(2).to_packet().unwrap());
     for (bytes, words) in [

@@ -94,11 +94,48 @@ fn a_reload_names_only_what_no_route_uses_any_more() {
         assert!(!shown.contains("warning"), "{shown}");
     }
     let shown = reload(declaring(to_default("it is $HOME")));
-    assert!(shown.contains("route orders has declared queue \"first\", which no route uses any more"), "{shown}");
+    assert!(shown.contains("route orders has declared queue \"first\", which no route names any more"), "{shown}");
     fs::remove_file(setup.path().join("routes/orders.toml")).unwrap();
     let shown = said(&setup, "reload");
     assert!(shown.contains("rabbitmqctl delete_queue -p / -- 'it is $HOME'; likewise for its dead letters"), "{shown}");
     assert!(!said(&setup, "reload").contains("warning"));
+    assert!(bridge.stop().success());
+}
+
+#[test]
+fn a_reload_has_no_command_for_a_queue_that_is_still_in_use() {
+    let orders = |key| format!("declare = true\n{}", route("orders", "shop", key, "", ""));
+    let shared = format!("shared = true\n{}", return_route("replies", REPLIES, "", "delivery = 'transactional'"));
+    let routes = [
+        ("orders", &*orders("new")),
+        ("shared", &format!("declare = true\n{shared}")),
+        ("guest", &route("guest", "shop", "new", "", "")),
+        ("dead", &return_route("orders.dead", REPLIES, "", "")),
+    ];
+    let setup = Setup::with_broker(NO_BROKER, "", &routes);
+    let bridge = setup.spawn();
+    setup.write("routes/shared.toml", shared);
+    assert!(!said(&setup, "reload").contains("rabbitmqctl"), "the ledger stays");
+
+    setup.append(&format!("[connectors.other]\ntype = 'amqp091'\nuris = ['{NO_BROKER}']\n"));
+    setup.write("routes/orders.toml", orders("new").replace("\"rabbit\"", "'other'"));
+    assert!(!said(&setup, "reload").contains("rabbitmqctl"), "the broker is the same");
+
+    setup.write("routes/orders.toml", orders("placed"));
+    assert!(said(&setup, "reload").contains("route guest has keys that match the binding, so first make sure"));
+    fs::remove_file(setup.path().join("routes/orders.toml")).unwrap();
+    let shown = said(&setup, "reload");
+    assert!(shown.contains("delete_queue -p / -- orders") && !shown.contains("dead letters"), "{shown}");
+    assert!(bridge.stop().success());
+}
+
+#[test]
+fn a_port_in_the_name_of_a_sender_is_not_blamed_on_accept_as() {
+    let setup = Setup::with_broker(NO_BROKER, "", &[("orders", &route("orders", "x", "k", "", ""))]);
+    let bridge = setup.spawn();
+    deliver(bridge.address, &[message_to(r"OS:bridge01:1801\private$\orders", 1)]);
+    let shown = said(&setup, "status");
+    assert!(shown.contains("the name of a queue has no port") && !shown.contains("accept_as"), "{shown}");
     assert!(bridge.stop().success());
 }
 
@@ -138,6 +175,8 @@ fn a_name_that_has_lost_its_backslashes_to_the_shell_is_shown_in_quotes() {
     let private = r"PRIVATE=c778ca24-7c5a-4060-80c0-aeee428d53ae\0000000a";
     assert!(run(&format!("send --to {private}")).1.contains(&format!("write '{private}'")));
     assert!(run(r"send --to DIRECT=OS:win01\orders").1.contains(r"write 'DIRECT=OS:MACHINE\QUEUE'"));
+    assert!(run(r"send --to bridge01\private$\orders").1.contains(&format!("write '{name}'")));
+    assert!(run(r"queue peek private$\orders").1.contains(r"did you mean 'private$\orders'?"));
     assert!(!run("send --to orders").1.contains("quotes"));
     assert!(bridge.stop().success());
 }

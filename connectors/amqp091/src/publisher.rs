@@ -355,6 +355,7 @@ impl ConfirmHandler {
             PublishOutcome::Unroutable(reply) => {
                 let fault = ticket.address.fault(|address, queue| {
                     let (cause, remedy) = match queue {
+                        Some("") => ("the routing key names no queue".to_owned(), "set to.exchange".to_owned()),
                         Some(queue) => (
                             format!("the broker has no queue {queue:?}"),
                             format!("create the queue {queue:?}, or start the program that declares it"),

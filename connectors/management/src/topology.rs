@@ -55,16 +55,12 @@ impl Topology {
         self.exchanges.contains_key(name)
     }
 
-    /// Returns the key and the queue of each binding by which a topic or direct exchange passes on some of these keys.
-    pub fn bound_queues(&self, exchange: &str, keys: &Keys) -> Vec<(&str, &str)> {
-        let Some(exchange) = self.exchanges.get(exchange) else { return Vec::new() };
-        let matches = |binding: &&Binding| match exchange.kind.as_str() {
-            "topic" => keys.may_match(&binding.key),
-            "direct" => keys.contains(&binding.key),
-            _ => false,
-        };
-        let bindings = exchange.bindings.iter().filter(|binding| binding.is_to_queue).filter(matches);
-        bindings.map(|binding| (binding.key.as_str(), binding.destination.as_str())).collect()
+    /// Returns the key and the queue of each binding of a topic exchange. There are none for other kinds of exchange.
+    pub fn topic_bindings(&self, exchange: &str) -> impl Iterator<Item = (&str, &str)> + use<'_> {
+        let exchange = self.exchanges.get(exchange).filter(|exchange| exchange.kind == "topic");
+        let bindings =
+            exchange.into_iter().flat_map(|exchange| &exchange.bindings).filter(|binding| binding.is_to_queue);
+        bindings.map(|binding| (binding.key.as_str(), binding.destination.as_str()))
     }
 
     /// Returns a sentence for each thing that can't be seen, with its consequence and the remedy. `needs_consumers`

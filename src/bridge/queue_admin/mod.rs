@@ -45,6 +45,7 @@ use crate::bridge::services::stored_packet::{StoredPacket, pulled_id};
 use crate::mqqb::wire::{Frame, MessageClass, MessageId, UserMessage};
 use crate::net::{Clock, Stop};
 use crate::store::{NewMessage, Store, StoreError, StoredMessage};
+use crate::telemetry::text::shell_quoted;
 
 pub(crate) use self::export_import::RoutedRecord;
 pub use self::export_import::{Export, Import, ImportCounts, Record, RecordReason};
@@ -91,7 +92,7 @@ pub enum QueueError {
     /// There is no such queue.
     #[error(
         "there is no queue {name}{}; see mqbridge queue list",
-        .nearest.as_deref().map(|nearest| format!(" (did you mean {nearest}?)")).unwrap_or_default()
+        .nearest.as_deref().map(|nearest| format!(" (did you mean {}?)", shell_quoted(nearest))).unwrap_or_default()
     )]
     Unknown {
         /// The name as the operator gave it.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use connector_management::{Keys, Queue, Reach, RestingPlace, Topology};
 
+use super::former_bindings::{FormerBinding, former_bindings};
 use super::removal::RemovalCommands;
 use crate::config::promise::BrokerFacts;
 use crate::config::reply_to::queue_name;
@@ -175,45 +176,19 @@ impl<'a> Findings<'a> {
         }
     }
 
-    /// Finds the bindings that a route has probably declared with an earlier key, and that lead another route's messages
-    /// into its queue. The broker does not say who has made a binding.
     pub(super) fn of_former_bindings(&mut self, routes: &[(&Route, &RouteOptions)]) {
-        let topology = self.topology;
-        let own_queue = |&(route, options): &(_, _)| {
-            let queue = Route::declarations(route, options)?.into_iter().next()?;
-            Some((queue.name, (route, queue.binding?)))
-        };
-        let owners: BTreeMap<_, _> = routes.iter().filter_map(own_queue).collect();
-        let undeclared = |exchange: &str, keys: &Keys| {
-            let mut bindings = topology.bound_queues(exchange, keys);
-            let is_other = |own: &(String, String), key| own.0 != exchange || own.1 != key;
-            bindings.retain(|(key, queue)| owners.get(*queue).is_some_and(|(_, own)| is_other(own, *key)));
-            bindings
-        };
-        // Thousands of routes can share an exchange, and most exchanges have no such binding.
-        let mut exchanges: BTreeSet<_> = routes.iter().map(|(route, _)| &route.to.exchange).collect();
-        exchanges.retain(|exchange| !undeclared(exchange, &Keys::Like("#".to_owned())).is_empty());
-        for (sender, options) in routes.iter().filter(|(route, _)| exchanges.contains(&route.to.exchange)) {
-            let Some((exchange, keys)) = sender.exchange_and_keys() else { continue };
-            for (key, queue) in undeclared(&exchange, &keys) {
-                let Some((owner, _)) = owners.get(queue) else { continue };
-                // An operator may have bound the queue for a route that has none, but then not with the owner's keys too.
-                let has_own_keys =
-                    owner.exchange_and_keys().is_some_and(|(own, it)| own == exchange && it.may_match(key));
-                if !(options.declare || has_own_keys) || owner.name == sender.name || self.is_ignored(queue) {
-                    continue;
-                }
-                let cause = format!(
-                    "queue {queue:?} is also bound to exchange {exchange:?} with {key:?}, which matches keys of route {}",
-                    sender.name
-                );
-                let management = self.management;
-                let finding = self.add(format!("{queue}\n{exchange}\n{key}"), &owner.name, cause, FOREIGN_MESSAGES);
-                if finding.remedy == FOREIGN_MESSAGES.remedy {
-                    finding.remedy +=
-                        &RemovalCommands::new(&management.uris, Some(management)).unbind(&exchange, key, queue);
-                }
+        for FormerBinding { exchange, key, owner, sender } in former_bindings(self.topology, routes) {
+            let queue = &owner.name;
+            if self.is_ignored(queue) {
+                continue;
             }
+            let cause = format!(
+                "queue {queue:?} is also bound to exchange {exchange:?} with {key:?}, which matches keys of route {}",
+                sender.name
+            );
+            let command =
+                RemovalCommands::new(&self.management.uris, Some(self.management)).unbind(exchange, key, queue);
+            self.add(format!("{queue}\n{exchange}\n{key}"), queue, cause, FOREIGN_MESSAGES).remedy += &command;
         }
     }
 

@@ -1,103 +1,162 @@
 //! The queues and bindings that routes have declared, and no longer use after a reload.
 //!
-//! The bridge deletes none of them, because a consumer or another bridge may depend on one.
+//! The bridge deletes none of them, because a consumer or another bridge may depend on one. Virtual hosts of one name
+//! count as the same, because a new connector or host name can lead to the same broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use connector_api::QueueDeclaration;
+use connector_management::Keys;
 
 use super::removal::RemovalCommands;
+use crate::config::reply_to::queue_name;
 use crate::config::{Config, Options, Problem, Severity};
 
 /// A configuration at one time.
-pub(crate) type Configuration<'a> = (&'a Config, &'a Options);
+type Configuration<'a> = (&'a Config, &'a Options);
 
-/// The routes that declare each queue, with their declarations, by connector and queue.
-type Declared<'a> = BTreeMap<(&'a str, String), Vec<(&'a str, QueueDeclaration)>>;
+/// A virtual host, and a queue in it.
+type QueueKey = (String, String);
 
-/// Returns a warning for each queue and binding that is left over. May read a connector's file of URIs.
+/// What the routes of a configuration use in their brokers.
+#[derive(Default)]
+struct Usage<'a> {
+    commands: BTreeMap<String, RemovalCommands>,
+    declared: BTreeMap<QueueKey, Vec<Declaration<'a>>>,
+    /// The queues that routes name, or would declare: one that has only lost its `declare` still uses them.
+    named: BTreeSet<QueueKey>,
+    /// The routes that declare nothing, with their keys, by virtual host and exchange.
+    publishers: BTreeMap<(String, String), Vec<(&'a str, Keys)>>,
+}
+
+struct Declaration<'a> {
+    route: &'a str,
+    connector: &'a str,
+    queue: QueueDeclaration,
+}
+
+/// Returns a warning for each queue and binding that is left over. Reads the connectors' files of URIs.
 pub(crate) fn leftovers(before: Configuration<'_>, after: Configuration<'_>) -> Vec<Problem> {
-    let earlier = declared(before);
-    let current = declared(after);
-    let named = named_queues(after.0);
-    let connectors = before.0.all_connectors();
-    let new_queues = each(&current).filter(|(key, ..)| !earlier.contains_key(key));
-    let by_binding: BTreeMap<_, _> = new_queues
-        .filter_map(|((connector, name), route, queue)| Some(((*connector, queue.binding.as_ref()?), (route, name))))
-        .collect();
-    let leftover = |(key @ (connector, _), route, queue): (&(&str, String), &str, &QueueDeclaration)| {
-        let uris = &connectors.get(*connector)?.broker().uris;
-        let commands = || RemovalCommands::new(uris, before.1.management.get(*connector));
-        let successor = queue.binding.as_ref().and_then(|binding| by_binding.get(&(*connector, binding)));
-        let (route, text) = match (current.get(key), successor) {
-            (Some(same), _) if same.iter().any(|(_, it)| it.binding == queue.binding) => return None,
-            (Some(_), _) => (route, unused_binding(route, queue, &commands())?),
-            (None, Some((renamed, new))) => (*renamed, second_queue(queue, new, &commands())?),
-            (None, None) if named.contains(key) => return None,
-            (None, None) => (route, unused_queue(route, queue, &commands())),
+    let earlier = Usage::of(before);
+    let current = Usage::of(after);
+    let new_queues = current.declarations().filter(|(key, _)| !earlier.declared.contains_key(key));
+    let by_binding: BTreeMap<_, _> =
+        new_queues.filter_map(|((host, _), new)| Some(((host, new.queue.binding.as_ref()?), new))).collect();
+    let leftover = |(key @ (host, _), old): (&QueueKey, &Declaration<'_>)| {
+        let commands = earlier.commands.get(old.connector)?;
+        let successor = old.queue.binding.as_ref().and_then(|binding| by_binding.get(&(host, binding)));
+        let (route, text) = match (current.declared.get(key), successor) {
+            (Some(same), _) if same.iter().any(|it| it.queue.binding == old.queue.binding) => return None,
+            (Some(_), _) => (old.route, current.unused_binding(host, old, commands)?),
+            (None, Some(new)) => (new.route, current.second_queue(key, old, &new.queue.name, commands)),
+            (None, None) if current.named.contains(key) => return None,
+            (None, None) => (old.route, current.unused_queue(host, old, commands)),
         };
         Some(Problem { severity: Severity::Warning, file: after.0.route_file(route), line: None, key: None, text })
     };
-    each(&earlier).filter_map(leftover).collect()
+    earlier.declarations().filter_map(leftover).collect()
 }
 
-fn each<'a>(all: &'a Declared<'a>) -> impl Iterator<Item = (&'a (&'a str, String), &'a str, &'a QueueDeclaration)> {
-    all.iter().flat_map(|(key, routes)| routes.iter().map(move |(route, queue)| (key, *route, queue)))
-}
+impl<'a> Usage<'a> {
+    fn of((config, options): Configuration<'a>) -> Self {
+        let mut usage = Self::default();
+        for (name, connector) in config.all_connectors() {
+            let commands = RemovalCommands::new(&connector.broker().uris, options.management.get(&name));
+            usage.commands.insert(name, commands);
+        }
+        for route in &config.routes {
+            let declares = options.route(&route.name).declare;
+            let host = usage.add(&route.name, &route.to.connector, route.topology(), declares);
+            match route.exchange_and_keys() {
+                Some((exchange, Keys::One(queue))) if exchange.is_empty() => {
+                    usage.named.insert((host, queue));
+                }
+                Some((exchange, keys)) if !declares => {
+                    usage.publishers.entry((host, exchange)).or_default().push((&route.name, keys));
+                }
+                _ => {}
+            }
+        }
+        for route in &config.return_routes {
+            let options = options.return_route(&route.name);
+            let host = usage.add(&route.name, &route.from.connector, route.topology(&options), options.declare);
+            usage.named.insert((host, queue_name(&route.from.queue).into_owned()));
+        }
+        usage
+    }
 
-fn declared((config, options): Configuration<'_>) -> Declared<'_> {
-    let from_msmq =
-        config.routes.iter().map(|it| (&it.to.connector, &it.name, it.declarations(&options.route(&it.name))));
-    let to_msmq = config.return_routes.iter();
-    let to_msmq = to_msmq.map(|it| (&it.from.connector, &it.name, it.declarations(&options.return_route(&it.name))));
-    let mut declared = Declared::new();
-    for (connector, route, queues) in from_msmq.chain(to_msmq) {
-        for queue in queues.into_iter().flatten() {
-            declared.entry((connector, queue.name.clone())).or_default().push((route, queue));
+    /// Returns the connector's virtual host.
+    fn add(&mut self, route: &'a str, connector: &'a str, queues: Vec<QueueDeclaration>, declares: bool) -> String {
+        let host = self.commands.get(connector).map(|it| it.virtual_host.clone()).unwrap_or_default();
+        for queue in queues {
+            let key = (host.clone(), queue.name.clone());
+            self.named.insert(key.clone());
+            if declares {
+                self.declared.entry(key).or_default().push(Declaration { route, connector, queue });
+            }
+        }
+        host
+    }
+
+    fn declarations(&self) -> impl Iterator<Item = (&QueueKey, &Declaration<'a>)> {
+        self.declared.iter().flat_map(|(key, all)| all.iter().map(move |declaration| (key, declaration)))
+    }
+
+    fn unused_binding(&self, host: &str, old: &Declaration<'_>, commands: &RemovalCommands) -> Option<String> {
+        let Declaration { route, queue, .. } = old;
+        let (exchange, key) = queue.binding.as_ref()?;
+        Some(format!(
+            "route {route} has bound queue {:?} to exchange {exchange:?} with {key:?}, and no longer uses that binding; \
+             {}the queue gets every message that matches it, also of other routes, until you run: {}",
+            queue.name,
+            self.dependent_route(host, queue),
+            commands.unbind(exchange, key, &queue.name)
+        ))
+    }
+
+    /// Has no command for the new queue, because the way back gets this warning too.
+    fn second_queue(&self, key: &QueueKey, old: &Declaration<'_>, new: &str, commands: &RemovalCommands) -> String {
+        let name = &old.queue.name;
+        let both = format!(
+            "the route declares queue {new:?} with the same binding as its earlier queue {name:?}, so both get every \
+             message; if the consumers are to read {name:?}, give the route's file its former name and reload"
+        );
+        if self.named.contains(key) {
+            return format!("{both}; another route names that queue, so it is probably the right one");
+        }
+        let delete = self.delete(&key.0, &old.queue, commands);
+        format!("{both}; if they read {new:?}, and need no message that only {name:?} has, run: {delete}")
+    }
+
+    fn unused_queue(&self, host: &str, old: &Declaration<'_>, commands: &RemovalCommands) -> String {
+        let Declaration { route, queue, .. } = old;
+        format!(
+            "route {route} has declared queue {:?}, which no route names any more; {}unless a program or another bridge \
+             still needs the queue or its messages, run: {}",
+            queue.name,
+            self.dependent_route(host, queue),
+            self.delete(host, queue, commands)
+        )
+    }
+
+    fn delete(&self, host: &str, queue: &QueueDeclaration, commands: &RemovalCommands) -> String {
+        let command = commands.delete_queue(&queue.name);
+        match &queue.dead_letters {
+            Some(name) if !self.named.contains(&(host.to_owned(), name.clone())) => {
+                format!("{command}; likewise for its dead letters in {name:?}")
+            }
+            _ => command,
         }
     }
-    declared
-}
 
-/// Returns the queues that the routes would declare. One that has only lost its `declare` still uses them.
-fn named_queues(config: &Config) -> BTreeSet<(&str, String)> {
-    let from_msmq = config
-        .routes
-        .iter()
-        .flat_map(|route| route.topology().into_iter().map(|queue| (route.to.connector.as_str(), queue.name)));
-    let to_msmq = config.return_routes.iter().map(|route| (route.from.connector.as_str(), route.from.queue.clone()));
-    from_msmq.chain(to_msmq).collect()
-}
-
-fn unused_binding(route: &str, queue: &QueueDeclaration, commands: &RemovalCommands) -> Option<String> {
-    let (exchange, key) = queue.binding.as_ref()?;
-    Some(format!(
-        "route {route} has bound queue {:?} to exchange {exchange:?} with {key:?}, and no longer uses that binding; the \
-         queue gets every message that matches it, also of other routes, until you run: {}",
-        queue.name,
-        commands.unbind(exchange, key, &queue.name)
-    ))
-}
-
-fn second_queue(old: &QueueDeclaration, new: &str, commands: &RemovalCommands) -> Option<String> {
-    let (exchange, key) = old.binding.as_ref()?;
-    let old = &old.name;
-    Some(format!(
-        "the route declares queue {new:?} with the same binding as its earlier queue {old:?}, so both get every message; \
-         if the consumers stay with {old:?}, give the route's file its former name, reload, and run: {}; to move them \
-         to {new:?}, which repeats what both queues have got, let them empty {old:?} after you have run: {}",
-        commands.delete_queue(new),
-        commands.unbind(exchange, key, old)
-    ))
-}
-
-fn unused_queue(route: &str, queue: &QueueDeclaration, commands: &RemovalCommands) -> String {
-    let dead_letters = queue.dead_letters.iter().map(|name| format!("; likewise for its dead letters in {name:?}"));
-    format!(
-        "route {route} has declared queue {:?}, which no route uses any more; unless a program or another bridge still \
-         needs the queue or its messages, run: {}{}",
-        queue.name,
-        commands.delete_queue(&queue.name),
-        dead_letters.collect::<String>()
-    )
+    /// Returns a clause about a route whose messages may reach no other queue than this one.
+    fn dependent_route(&self, host: &str, queue: &QueueDeclaration) -> String {
+        let dependent = queue.binding.as_ref().and_then(|(exchange, key)| {
+            self.publishers.get(&(host.to_owned(), exchange.clone()))?.iter().find(|(_, keys)| keys.may_match(key))
+        });
+        let clause = |(route, _): &(&str, _)| {
+            format!("route {route} has keys that match the binding, so first make sure that they reach another queue; ")
+        };
+        dependent.map(clause).unwrap_or_default()
+    }
 }

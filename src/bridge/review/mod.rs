@@ -2,6 +2,7 @@
 //! bridge share this.
 
 mod findings;
+mod former_bindings;
 pub(crate) mod leftovers;
 mod order;
 mod removal;

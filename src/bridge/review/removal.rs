@@ -10,7 +10,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b
 
 pub(super) struct RemovalCommands {
     api: String,
-    virtual_host: String,
+    pub(super) virtual_host: String,
 }
 
 impl RemovalCommands {

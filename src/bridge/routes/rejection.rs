@@ -1,6 +1,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::config::machine_address::MachineAddress;
 use crate::mqqb::wire::{Guid, MessageClass};
 use crate::security::{AccessDenied, BadSignature, DecryptError, Untrusted, WrongOwner};
 
@@ -72,7 +73,7 @@ pub enum Rejection {
     },
     /// The message expired before it arrived.
     #[error(
-        "the message is {age:?} old and had {limit:?} to {}; if the sender's clock is wrong, raise queue_manager.clock_skew",
+        "the message is {age:?} old and had {limit:?} to {}; if the sender's clock is wrong, raise queue_manager.clock_skew and restart the bridge",
         .aim.in_words()
     )]
     Expired {
@@ -338,6 +339,11 @@ fn how_to_mean_this_machine(name: &str, host: &str) -> String {
 pub(crate) fn wrong_form(name: &str, host: &str) -> Option<&'static str> {
     if name.get(.."DIRECT=HTTP".len()).is_some_and(|start| start.eq_ignore_ascii_case("DIRECT=HTTP")) {
         return Some("MSMQ over HTTP is not supported; let the sender use DIRECT=OS: or DIRECT=TCP:");
+    }
+    if host.parse().is_ok_and(|address: MachineAddress| address.port.is_some()) {
+        return Some(
+            "the name of a queue has no port; let the sender leave it out, and give mqbridge send --port instead",
+        );
     }
     host.eq_ignore_ascii_case("private$")
         .then_some("the machine name is missing; use DIRECT=OS:MACHINE\\private$\\NAME")

@@ -82,11 +82,8 @@ impl MonitoredBridge {
             let output = self.command(false).await;
             let field = |name| problems[0][name].as_str().unwrap_or_default();
             let lines = format!("problem: {}\n  -> {}\n", field("text"), field("remedy"));
-            // The page leaves out the reasons of failed messages, which can quote them.
-            let kinds = |all: &Value| all.as_array().unwrap().iter().map(|it| it["kind"].clone()).collect::<Vec<_>>();
             if field("text").contains(wanted)
-                && page["problems"][0] == problems[0]
-                && kinds(&page["problems"]) == kinds(&problems)
+                && without_reasons(&page["problems"]) == without_reasons(&problems)
                 && words(&output).starts_with(&words(&lines))
             {
                 return problems[0].take();
@@ -104,6 +101,15 @@ impl MonitoredBridge {
     async fn wait_for_queue(&self, what: &str, holds: impl Fn(&OutgoingStatus) -> bool) {
         until(what, || self.bridge.report().outgoing.first().is_some_and(&holds)).await;
     }
+}
+
+/// The page leaves out the reasons of dead letters, which can quote them.
+fn without_reasons(problems: &Value) -> Value {
+    let mut problems = problems.clone();
+    for problem in problems.as_array_mut().unwrap().iter_mut().filter(|it| it["kind"] == "dead-letters") {
+        problem["text"] = problem["text"].as_str().unwrap().split(" could not deliver").next().into();
+    }
+    problems
 }
 
 #[tokio::test]

@@ -162,7 +162,7 @@ fn invalid_queue_commands_print_a_clear_error() {
         (
             &["queue", "peek", r"private$\ordres"][..],
             1,
-            r"there is no queue private$\ordres (did you mean private$\orders?); see mqbridge queue list",
+            r"there is no queue private$\ordres (did you mean 'private$\orders'?); see mqbridge queue list",
         ),
         (&["queue", "peek", "faild"], 1, "there is no queue faild (did you mean failed?)"),
         (&["queue", "move", ORDERS, r"private$\other"], 1, r"there is no queue private$\other"),

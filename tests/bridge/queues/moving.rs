@@ -224,7 +224,7 @@ async fn invalid_moves_are_refused_with_a_clear_error() {
     for (from, to, why) in [
         (ORDERS, r"PRIVATE$\ORDERS", "is both the source and the target"),
         (ORDERS, r"private$\nothing", r"there is no queue private$\nothing"),
-        (r"private$\order", LATER, r"did you mean private$\orders"),
+        (r"private$\order", LATER, r"did you mean 'private$\orders'"),
         (ORDERS, r"private$\nothing;later", "there is no queue"),
         (ORDERS, r"private$\orders;a;b", "can't be a sub-queue: it can't contain"),
         (outgoing, ORDERS, "are for another machine"),

@@ -86,7 +86,7 @@ fn an_unroutable_message_of_a_confirmed_route_goes_to_the_exchange() {
     deliver(bridge.address, &[message("orders", 1)]);
     let refused = runtime.block_on(application.receive(1)).remove(0);
     assert_eq!(refused.0.routing_key.as_str(), "orders");
-    assert!(refused.text("msmq-refused-reason").unwrap().contains("no queue is bound"));
+    assert!(refused.text("msmq-refused-reason").unwrap().contains("has no queue at \"/queues/nowhere\""));
 }
 
 #[test]

@@ -222,3 +222,29 @@ fn the_port_of_the_management_page() {
         }
     }
 }
+
+#[test]
+fn a_missing_binding_of_each_other_kind_of_exchange() {
+    let (uri, runtime) = (SharedBroker::uri().unwrap(), runtime());
+    let client = runtime.block_on(Publisher::connect(&uri));
+    for kind in [ExchangeKind::Direct, ExchangeKind::Fanout, ExchangeKind::Headers] {
+        let name = unique("kind");
+        let options = ExchangeDeclareOptions::default();
+        runtime
+            .block_on(client.channel.exchange_declare(name.as_str().into(), kind, options, FieldTable::default()))
+            .unwrap();
+        let drill = Drill::start("missing-binding-of-other-kind", &uri, &[("orders", &orders(&name))]);
+        drill.send("orders", 1);
+        let problem = drill.expect("routing key \"new\"", "messages wait in the bridge", "bind a queue");
+        runtime.block_on(async {
+            client.declare(&name, None).await;
+            let (name, options) = (name.as_str(), QueueBindOptions::default());
+            client
+                .channel
+                .queue_bind(name.into(), name.into(), "new".into(), options, FieldTable::default())
+                .await
+                .unwrap();
+        });
+        drill.recovers(problem, "resolved");
+    }
+}

@@ -85,7 +85,7 @@ fn a_missing_queue_over_amqp_1_0() {
         let drill = over_amqp10(name, &uri, &route);
         let problem = if *queue == target {
             drill.send("orders", 1);
-            drill.expect(queue, "messages wait in the bridge", "create or bind the queue")
+            drill.expect(queue, "messages wait in the bridge", "create it, or correct to.address")
         } else {
             drill.expect("amqp:not-found", "messages wait in the broker", "create it")
         };

@@ -74,6 +74,11 @@ fn the_binding_of_a_repaired_key_is_named_until_its_command_has_removed_it() {
     setup.write("routes/guest.toml", route("guest", "shop", "guest", "", ""));
     site.admin.bind("shop", "guest", "q/orders");
     assert_check(&setup, true, &[], &["is also bound"]);
+    // Without the declared binding, the other one is needed.
+    site.admin.bind("shop", "#", "q/pay");
+    assert_check(&setup, true, &["queue \"pay\" is also bound"], &[]);
+    site.admin.request("DELETE", &site.admin.path("bindings", "e/shop/q/pay/pay.%2523"), &json!({}));
+    assert_check(&setup, true, &[], &["is also bound"]);
     assert!(bridge.stop().success());
     site.delete();
 }
@@ -108,15 +113,38 @@ fn the_reload_of_a_renamed_route_names_both_queues_and_both_ways_on() {
     assert!(warning.contains(r#"queue "sales" with the same binding as its earlier queue "orders""#), "{warning}");
     wait_for_bindings(&site, &["orders new", "sales new"]);
 
-    rename("sales", "orders");
-    let command = warning.split_once("run: rabbitmqctl ").unwrap().1.split_once(';').unwrap().0;
-    Statistics::On.broker().rabbitmqctl(&command.split(' ').collect::<Vec<_>>()).unwrap();
+    let delete = |warning: &str| {
+        let command = warning.split_once("run: rabbitmqctl ").unwrap().1.split_once(';').unwrap().0;
+        Statistics::On.broker().rabbitmqctl(&command.split(' ').collect::<Vec<_>>()).unwrap();
+    };
+    delete(&rename("sales", "orders"));
     wait_for_bindings(&site, &["orders new"]);
 
     let warning = rename("orders", "sales");
     wait_for_bindings(&site, &["orders new", "sales new"]);
-    unbind(&warning);
+    delete(&warning);
     wait_for_bindings(&site, &["sales new"]);
+    assert!(bridge.stop().success());
+    site.delete();
+}
+
+#[test]
+fn routes_that_share_a_fanout_exchange_are_separated_as_the_warning_says() {
+    let site = Site::new(Statistics::On);
+    site.admin.exchange("shop", "fanout");
+    let setup = site.setup(&[("orders", &shop("orders", "{label}")), ("pay", &shop("pay", "{label}"))]);
+    assert_check(
+        &setup,
+        true,
+        &["if it is a fanout or headers exchange, which ignores keys, give each route its own"],
+        &[],
+    );
+    let bridge = setup.spawn();
+    wait_for_bindings(&site, &["orders #", "pay #"]);
+    setup.write("routes/pay.toml", shop("pay", "{label}").replace("shop", "payments"));
+    unbind(&reload(&setup).concat());
+    wait_for_bindings(&site, &["orders #"]);
+    assert_check(&setup, true, &[], &["also gets messages"]);
     assert!(bridge.stop().success());
     site.delete();
 }

@@ -146,12 +146,16 @@ fn the_page_and_the_command_show_the_same_problems() {
         "no route has the queue DIRECT=OS:bridge01\\private$\\nowhere; 1 message from 127.0.0.1 failed (can be replayed) → add a \
          route, or correct the sender's queue name; then replay the failed messages; if one fails again, move it to the right route, or let its sender send it again and purge it",
         &replay,
-        "1 failed message that the bridge could not deliver → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
+        "route aside: 1 failed message that the bridge could not deliver → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
         &replay,
     ]
     .join("\n");
     assert_eq!(without_age(page.unwrap().as_str().unwrap()), expected);
-    assert_eq!(without_age(&words(&command)), words(&expected));
+    // The reason of a dead letter can quote it, so only the command has that.
+    let command = without_age(&words(&command));
+    let reason = command.split_once("could not deliver").unwrap().1.split_once(" → ").unwrap().0;
+    assert!(reason.contains("NO_ROUTE"), "{command}");
+    assert_eq!(command.replace(reason, ""), words(&expected));
     // Both mark the same routes. The page has no row for messages without a route.
     assert!(output.contains("marked \"!\": aside, (no route)\n"), "{output}");
     assert_eq!(names(&mut browser, "#routes tr:has(.mark)"), ["aside"]);

@@ -25,6 +25,7 @@ fn warnings(tables: &str, route: &str, name: &str) -> String {
 fn a_port_in_the_name_of_a_queue_is_moved_to_the_addresses() {
     for (machine, entry) in [
         ("TCP:127.0.0.1:1802", r#""win01" = "127.0.0.1:1802""#),
+        ("OS:localhost:1802", r#""win01" = "localhost:1802""#),
         ("TCP:[::1]:1802", r#""win01" = "[::1]:1802""#),
         ("OS:app.corp.example:1801", r#""app.corp.example" = "app.corp.example:1801""#),
     ] {
@@ -53,7 +54,7 @@ fn the_name_that_a_warning_suggests_draws_none() {
 
 #[test]
 fn patterns_and_notations_of_other_brokers_draw_a_warning() {
-    let cases: [(&str, &[&str], &str); 14] = [
+    let cases: [(&str, &[&str], &str); 24] = [
         (FROM_MSMQ, &[r"private$\orders.*", r"private$\*", r"private$\orders.#", "orders.>", "shop/#"], "no wildcards"),
         (FROM_MSMQ, &[r"private$\{queue}"], "no placeholders"),
         (FROM_MSMQ, &["/queue/orders", "/queues/orders", "topic://orders", "sb://shop/orders"], "no such addresses"),
@@ -66,6 +67,16 @@ fn patterns_and_notations_of_other_brokers_draw_a_warning() {
         (FROM_AMQP10, &["{queue}"], "no placeholders"),
         (EXCHANGE, &["amq.default", "(AMQP default)"], "exchange = \"\""),
         (EXCHANGE, &["shop.{label}"], "no placeholders"),
+        (FROM_MSMQ, &[r"private$\{name}", r"private$\%QUEUE%"], "no placeholders"),
+        (FROM_MSMQ, &["bridge01private$orders"], "between backslashes"),
+        (TO_MSMQ, &[r"DIRECT=OS:win01\private$"], "between backslashes"),
+        (TO_MSMQ, &[r"DIRECT=OS:win01\private$\orders@win02"], "after an @"),
+        (FROM_BROKER, &["private$/orders", "PUBLIC=c778ca24-7c5a-4060-80c0-aeee428d53ae"], "queue in MSMQ"),
+        (FROM_BROKER, &["/exchange/shop/key"], "a queue that is bound to \"shop\""),
+        (FROM_BROKER, &["rabbitmq://mq/shop/orders/"], "name \"orders\""),
+        (FROM_BROKER, &["sb://shop.example/orders"], "no such addresses"),
+        (EXCHANGE, &["/queues/orders"], "exchange = \"\" and routing_key = \"orders\""),
+        (DEFAULT_KEY, &[""], "the name of a queue"),
         (KEY, &["#", "orders.*", "orders.#"], "only a binding has wildcards"),
         (DEFAULT_KEY, &["/queues/orders", "/queue/orders"], "name \"orders\""),
     ];
@@ -82,7 +93,7 @@ fn ordinary_names_draw_none() {
     let cases: [(&str, &[&str]); 7] = [
         (FROM_MSMQ, &[r"private$\C#", r"private$\shop/orders.svc", r"private$\{3f2504e0-4f89-11d3-9a0c-0305e82c3301}"]),
         (TO_MSMQ, &[r"DIRECT=TCP:fe80::1\q", r"DIRECT=TCP:[::2]\q", r"DIRECT=OS:win_01.corp.example.\q", "{reply_to}"]),
-        (FROM_BROKER, &["orders#1", "Shop:OrderPlaced", "shop/orders", "order queue"]),
+        (FROM_BROKER, &["orders#1", "Shop:OrderPlaced", "shop/orders", "order queue", "Shop.Order, Shop"]),
         (FROM_AMQP10, &["/queues/orders", "queue://orders", "orders.>", "orders.#", "a,b"]),
         (EXCHANGE, &["amq.topic", ""]),
         (KEY, &["{queue}.{label}", "a,b", "/topic/x"]),
@@ -92,6 +103,19 @@ fn ordinary_names_draw_none() {
         for name in names {
             assert_eq!(warnings("", route, name), "", "{name} in {route}");
         }
+    }
+}
+
+#[test]
+fn an_error_has_no_remedy_that_would_be_refused_too() {
+    for (route, name, words) in [
+        (TO_MSMQ, "DIRECT=HTTP://win01/msmq/private$/orders", "use DIRECT=OS: or DIRECT=TCP:"),
+        (TO_MSMQ, r"DIRECT=TCP:localhost\private$\orders", "must lead to another machine"),
+        (FROM_MSMQ, r"bridge01:1801\private$\orders", "write only the path"),
+        (FROM_MSMQ, r"pull:win01\private$\orders", "write only the path"),
+    ] {
+        let errors = ConfigFiles::new(MAIN).with("routes/r.toml", &route.replace("NAME", name)).load().unwrap_err();
+        assert!(errors.to_string().contains(words), "{errors}");
     }
 }
 

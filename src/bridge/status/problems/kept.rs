@@ -16,8 +16,9 @@ pub(super) const KINDS: [&str; 3] = ["refused-kept", "set-aside", "dead-letters"
 
 /// The most queues that one problem reads, and has a replay command for. `mqbridge queue failed` has all.
 const MAX_QUEUES: usize = 10;
-const MAX_CAUSES: usize = 3;
-const MAX_CAUSE_BYTES: usize = 300;
+const MAX_CAUSES: usize = 8;
+/// The room that the causes share. The log cuts a sentence at 2 KiB, and the remedy comes last.
+const CAUSE_BYTES: usize = 1200;
 
 /// The last reading of each queue, so that the disk is read only after a change.
 #[derive(Debug, Default)]
@@ -97,7 +98,8 @@ pub(super) fn problem(kind: &str, seen: &Observations) -> Option<Problem> {
 
 /// Returns the end of the problem's text. `total` is the number of all its messages.
 fn causes(groups: &[&FailureGroup], total: u64) -> String {
-    let reason = |FailureGroup { reason, .. }: &FailureGroup| match reason.floor_char_boundary(MAX_CAUSE_BYTES) {
+    let room = CAUSE_BYTES / groups.len().max(2);
+    let reason = |FailureGroup { reason, .. }: &FailureGroup| match reason.floor_char_boundary(room) {
         end if end < reason.len() => format!("{}…", &reason[..end]),
         _ => reason.clone(),
     };

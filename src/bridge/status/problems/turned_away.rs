@@ -55,9 +55,10 @@ impl BridgeView {
             Obstacle::Pulling | Obstacle::Opening => false,
             _ => matches!(route.waiting, WaitingPlace::BridgeAndWindows | WaitingPlace::Windows),
         };
+        let routes = self.admission.routes();
         let holds_senders = seen.store.is_some()
             || seen.directory.is_some()
-            || !seen.stalls.is_empty()
+            || seen.stalls.values().flatten().any(|route| routes.by_name(route).is_some())
             || seen.routes.iter().any(holds);
         let mut reported = Vec::new();
         self.sessions.retain_turned_away(|peer| {
