@@ -74,7 +74,7 @@ impl Connections {
     async fn explain_address(&self, key: &str, name: &FormatName, error: Unreachable) -> NoSession {
         let (failure, machine) = (self.explain(key, error), known_machine(name));
         let Some(ip) = self.locator.last_ip(name) else { return failure };
-        if !matches!(self.locator.addresses_of(machine).await, Ok(None)) {
+        if !matches!(self.locator.machine_by_guid(machine).await, Ok(None)) {
             return failure;
         }
         let (first, last) = if self.locator.has_directory() {

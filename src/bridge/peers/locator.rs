@@ -377,7 +377,7 @@ impl Locator {
         }
     }
 
-    async fn machine_by_guid(&self, guid: Guid) -> Result<Option<Arc<Machine>>, Unavailable> {
+    pub(super) async fn machine_by_guid(&self, guid: Guid) -> Result<Option<Arc<Machine>>, Unavailable> {
         match &self.directory {
             Some(directory) => directory.machine_by_guid(guid).await,
             None => Ok(None),
