@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use serde_json::json;
@@ -120,6 +121,15 @@ fn a_reload_has_no_command_for_a_queue_that_is_still_in_use() {
     setup.append(&format!("[connectors.other]\ntype = 'amqp091'\nuris = ['{NO_BROKER}']\n"));
     setup.write("routes/orders.toml", orders("new").replace("\"rabbit\"", "'other'"));
     assert!(!said(&setup, "reload").contains("rabbitmqctl"), "the broker is the same");
+
+    let uris = format!("type = 'amqp091'\nuris = ['{NO_BROKER}']");
+    setup.write("first.uri", NO_BROKER);
+    fs::set_permissions(setup.path().join("first.uri"), fs::Permissions::from_mode(0o600)).unwrap();
+    setup.edit(&uris, "type = 'amqp091'\nuri_file = 'first.uri'");
+    said(&setup, "reload");
+    fs::rename(setup.path().join("first.uri"), setup.path().join("second.uri")).unwrap();
+    setup.edit("first.uri", "second.uri");
+    assert!(!said(&setup, "reload").contains("rabbitmqctl"), "only the file has moved");
 
     setup.write("routes/orders.toml", orders("placed"));
     assert!(said(&setup, "reload").contains("route guest has keys that match the binding, so first make sure"));

@@ -186,8 +186,9 @@ impl<'a> Findings<'a> {
                 "queue {queue:?} is also bound to exchange {exchange:?} with {key:?}, which matches keys of route {}",
                 sender.name
             );
+            let commands = RemovalCommands::new(&self.management.uris, Some(self.management));
             let command =
-                RemovalCommands::new(&self.management.uris, Some(self.management)).unbind(exchange, key, queue);
+                commands.map_or_else(|| "mqbridge check --online".to_owned(), |it| it.unbind(exchange, key, queue));
             self.add(format!("{queue}\n{exchange}\n{key}"), queue, cause, FOREIGN_MESSAGES).remedy += &command;
         }
     }

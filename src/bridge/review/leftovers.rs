@@ -62,7 +62,8 @@ impl<'a> Usage<'a> {
         let mut usage = Self::default();
         for (name, connector) in config.all_connectors() {
             let commands = RemovalCommands::new(&connector.broker().uris, options.management.get(&name));
-            usage.commands.insert(name, commands);
+            // Without its virtual host, nothing shows whether a queue is still in use.
+            usage.commands.extend(commands.map(|commands| (name, commands)));
         }
         for route in &config.routes {
             let declares = options.route(&route.name).declare;

@@ -1,6 +1,5 @@
 //! The commands with which an operator removes a queue or binding from RabbitMQ.
 
-use connector_api::BrokerUri;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::config::{ManagementConfig, UriSource};
@@ -14,16 +13,14 @@ pub(super) struct RemovalCommands {
 }
 
 impl RemovalCommands {
-    /// Reads the file of URIs, if there is one.
-    pub(super) fn new(uris: &UriSource, management: Option<&ManagementConfig>) -> Self {
-        let uri = uris.brokers().ok().and_then(|uris| uris.into_iter().next());
-        let endpoint = uri.as_ref().map_or_else(|| "HOST:".to_owned(), BrokerUri::endpoint);
-        let usual_api = format!("http://{}:15672", endpoint.rsplit_once(':').map_or("", |(host, _)| host));
-        let virtual_host = uri.as_ref().map_or("VHOST", |uri| uri.virtual_host());
-        Self {
+    /// Returns `None` if the connector's file of URIs can't be read.
+    pub(super) fn new(uris: &UriSource, management: Option<&ManagementConfig>) -> Option<Self> {
+        let uri = uris.brokers().ok()?.into_iter().next()?;
+        let usual_api = format!("http://{}:15672", uri.endpoint().rsplit_once(':')?.0);
+        Some(Self {
             api: management.map_or(usual_api, |management| management.url.to_string()),
-            virtual_host: if virtual_host.is_empty() { "/" } else { virtual_host }.to_owned(),
-        }
+            virtual_host: if uri.virtual_host().is_empty() { "/" } else { uri.virtual_host() }.to_owned(),
+        })
     }
 
     pub(super) fn delete_queue(&self, queue: &str) -> String {
