@@ -94,7 +94,8 @@ fn a_wrong_password_is_explained_and_tried_once() {
     let (status, text) = observe(&pull, "failing", false);
     let reason = status["pulls"][0]["reason"].as_str().unwrap();
     assert_contains(reason, &[ScapyServer::USER, "[machines.win01]", "15 min"]);
-    assert_eq!(status["routes"][0]["state"], "failing");
+    // A status reads its routes before its pulled queues, so the first that shows the failure can still lack this.
+    pull.status_when("the route fails", |status| status["routes"][0]["state"] == "failing");
     assert_eq!(bridge.wait_for_event("pull_failed")["reason"], reason);
     assert_contains(&text, &[reason]);
     assert_contains(&pull.get("/readyz").1, &["route orders: ", reason]);
