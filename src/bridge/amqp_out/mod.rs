@@ -1,14 +1,14 @@
 //! Publishes stored messages to the broker, and removes them from the store once they are confirmed.
 
 mod bursts;
-pub(super) mod dry_run;
-pub(super) mod forwarder;
-pub(super) mod in_flight;
-pub(super) mod machine;
-pub(super) mod overdue;
-pub(super) mod preparation;
-pub(super) mod pulled;
+pub(crate) mod dry_run;
+pub(crate) mod forwarder;
+pub(crate) mod in_flight;
+pub(crate) mod machine;
+pub(crate) mod overdue;
+pub(crate) mod preparation;
+pub(crate) mod pulled;
 mod reading;
 mod refusal_exchange;
-pub(super) mod reply_attempts;
-pub(super) mod set_aside;
+pub(crate) mod reply_attempts;
+pub(crate) mod set_aside;

@@ -1,14 +1,14 @@
 //! Incoming MSMQ messages: admission and security checks, then storage or refusal.
 
-pub(super) mod duplicate_key;
-pub(super) mod ingress;
-pub(super) mod log_events;
+pub(crate) mod duplicate_key;
+pub(crate) mod ingress;
+pub(crate) mod log_events;
 mod outcome;
-pub(super) mod ports;
-pub(super) mod refusal;
+pub(crate) mod ports;
+pub(crate) mod refusal;
 mod refusal_report;
-pub(super) mod session;
-pub(super) mod unreadable;
+pub(crate) mod session;
+pub(crate) mod unreadable;
 
 /// `WindowSize` (MS-MQQB 3.1.3.2).
-pub(super) const SESSION_WINDOW: u16 = 64;
+pub(crate) const SESSION_WINDOW: u16 = 64;
