@@ -6,15 +6,13 @@
 
 mod acks;
 mod amqp_in;
-mod amqp_out;
 mod deliveries;
 mod encryption;
 mod explain;
+mod from_msmq;
 mod ids;
-mod msmq_in;
 mod msmq_out;
 mod peers;
-mod pulling;
 mod queue_admin;
 mod queues;
 mod requests;
@@ -46,9 +44,9 @@ pub use explain::{
     Example, ExampleDelivery, ExampleOutcome, ExplainError, ExplainedProperty, Explainer, ExplanationRow,
     NameExplanation, Verdict,
 };
+pub(crate) use from_msmq::pulling::probe::{BrowsedQueue, ProbeError, QueueProbe};
+pub use from_msmq::receiving::ingress::Ingress;
 pub use ids::ordinals::MessageIdAllocator;
-pub use msmq_in::ingress::Ingress;
-pub(crate) use pulling::probe::{BrowsedQueue, ProbeError, QueueProbe};
 pub use queue_admin::{
     BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, ImportCounts, Move, MoveRequest,
     OperationCounts, Peek, PeekRow, Purge, QueueAdmin, QueueError, Record, RecordReason, Replay, ReplayCounts,

@@ -27,7 +27,7 @@ const BRIDGE: &[&[&str]] = &[
     &["routes"],
     &["translate", "queues", "security_checks"],
     &["acks"],
-    &["msmq_in", "pulling", "amqp_out", "amqp_in", "msmq_out"],
+    &["from_msmq", "amqp_in", "msmq_out"],
     &["queue_admin", "explain"],
     &["status"],
     &["runtime"],

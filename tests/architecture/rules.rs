@@ -37,8 +37,8 @@ const RULES: &[Rule] = &[
     ban("crates/msmq/src/wire", &["crate::session", "crate::sequence", "crate::timers", "crate::remote"], &[]),
     ban("crates/msmq/src/remote", &["rand", "crate::session", "crate::sequence"], &[]),
     // Neither do the state machines of the bridge.
-    ban("src/bridge/pulling/machine", IO, &[]),
-    ban("src/bridge/amqp_out/machine", IO, &[]),
+    ban("src/bridge/from_msmq/pulling/machine", IO, &[]),
+    ban("src/bridge/from_msmq/publishing/machine", IO, &[]),
     ban("src/bridge/amqp_in/consumer", IO, &[]),
     ban("src/bridge/amqp_in/consumer", &["crate::net", "crate::store::Store"], &[]),
     ban("src/bridge/msmq_out/transmitter", IO, &[]),
@@ -96,7 +96,7 @@ const RULES: &[Rule] = &[
             &["connector_api::Message", "connector_api::IncomingMessage", "connector_api::Headers"],
             &[
                 "src/bridge/translate",
-                "src/bridge/amqp_out/preparation.rs",
+                "src/bridge/from_msmq/publishing/preparation.rs",
                 "src/bridge/amqp_in/task/preparation.rs",
                 "src/bridge/amqp_in/task/request.rs",
                 "src/bridge/tap.rs",

@@ -232,7 +232,12 @@ fn every_way_to_name_a_module_is_found() {
 fn the_state_machines_are_read_to_their_end_and_their_tests_are_not() {
     let sources = read("src/bridge");
     let of = |file: &str| sources.iter().find(|source| source.file == Path::new("src/bridge").join(file));
-    for file in ["amqp_out/machine/mod.rs", "amqp_in/consumer.rs", "msmq_out/transmitter.rs", "deliveries/tracker.rs"] {
+    for file in [
+        "from_msmq/publishing/machine/mod.rs",
+        "amqp_in/consumer.rs",
+        "msmq_out/transmitter.rs",
+        "deliveries/tracker.rs",
+    ] {
         assert!(of(file).unwrap().mentions("Vec"), "{file}");
     }
     assert!(of("simulation/mod.rs").is_none() && of("status/problems/tests.rs").is_none());

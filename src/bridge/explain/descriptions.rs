@@ -3,7 +3,7 @@
 use connector_api::{GROUP_ID, Headers, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
 
 use super::{ExampleOutcome, ExplainedProperty, ExplanationRow, RouteDescription};
-use crate::bridge::amqp_out::reply_attempts::MAX_ATTEMPTS;
+use crate::bridge::from_msmq::publishing::reply_attempts::MAX_ATTEMPTS;
 use crate::bridge::routes::rejection::{AccessListSource, Rejection};
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::config::{

@@ -9,8 +9,8 @@ use serde::Serialize;
 
 use super::Explainer;
 use super::breakdown::{Breakdown, Extremes};
-use crate::bridge::amqp_out::dry_run::{DryOutcome, DryRun};
-use crate::bridge::amqp_out::pulled::PulledAdmission;
+use crate::bridge::from_msmq::publishing::dry_run::{DryOutcome, DryRun};
+use crate::bridge::from_msmq::publishing::pulled::PulledAdmission;
 use crate::bridge::requests::Requests;
 use crate::bridge::services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
 use crate::bridge::translate::BODY_UNREAD;

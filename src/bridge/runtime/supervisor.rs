@@ -12,12 +12,12 @@ use tokio::task::JoinSet;
 
 use crate::bridge::acks::Acknowledger;
 use crate::bridge::amqp_in::task::ConsumerFactory;
-use crate::bridge::amqp_out::forwarder::{Forwarder, ForwarderShutdown};
-use crate::bridge::amqp_out::pulled::PulledAdmission;
-use crate::bridge::amqp_out::set_aside::SetAsideHandler;
+use crate::bridge::from_msmq::publishing::forwarder::{Forwarder, ForwarderShutdown};
+use crate::bridge::from_msmq::publishing::pulled::PulledAdmission;
+use crate::bridge::from_msmq::publishing::set_aside::SetAsideHandler;
+use crate::bridge::from_msmq::pulling::login::QueueOpener;
+use crate::bridge::from_msmq::pulling::task::Puller;
 use crate::bridge::peers::locator::Locator;
-use crate::bridge::pulling::login::QueueOpener;
-use crate::bridge::pulling::task::Puller;
 use crate::bridge::queue_admin::QueueAdmin;
 use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::requests::Requests;

@@ -13,7 +13,7 @@ use rand::{RngExt, SeedableRng};
 use self::audit::{Audit, Fate, InjectedFailure, Record};
 use self::broker::{Broker, Condition};
 use self::node::Node;
-use crate::bridge::amqp_out::machine::{OnExpiry, OnUnroutable, Settings};
+use crate::bridge::from_msmq::publishing::machine::{OnExpiry, OnUnroutable, Settings};
 use crate::mqqb::Moment;
 
 const STEP: Duration = Duration::from_millis(10);

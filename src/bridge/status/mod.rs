@@ -30,7 +30,7 @@ use self::refusals::RefusalTimes;
 use self::report::{QueueStatus, StatusReport};
 use self::snapshot::BridgeSnapshot;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
-use crate::bridge::msmq_in::ports::PortState;
+use crate::bridge::from_msmq::receiving::ports::PortState;
 use crate::bridge::queue_admin::{QueueAdmin, QueueKind};
 use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::routes::active_routes::ActiveRoutes;

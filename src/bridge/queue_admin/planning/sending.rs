@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Candidate, Plan};
 use crate::bridge::amqp_in::task::ConsumerTask;
-use crate::bridge::amqp_out::preparation::decrypt;
+use crate::bridge::from_msmq::publishing::preparation::decrypt;
 use crate::bridge::queue_admin::QueueAdmin;
 use crate::bridge::queue_admin::move_refusal::MoveRefusal;
 use crate::bridge::queue_admin::naming::{QueueKind, ResolvedQueue, is_same_name, outgoing_destination};

@@ -9,7 +9,7 @@ use test_support::remote_read::{Access, Ack, Handle, Share};
 use super::audit::Id;
 use super::store::{Link, Store};
 use super::{Environment, QUEUE};
-use crate::bridge::pulling::machine::{Action, PullMachine, Settings, Ticket};
+use crate::bridge::from_msmq::pulling::machine::{Action, PullMachine, Settings, Ticket};
 use crate::config::Acknowledge;
 use crate::mqqb::Moment;
 

@@ -7,7 +7,7 @@ use rand::RngExt;
 
 use super::Environment;
 use super::audit::Id;
-use crate::bridge::pulling::machine::Ticket;
+use crate::bridge::from_msmq::pulling::machine::Ticket;
 use crate::bridge::simulation::balance::Place;
 use crate::config::Acknowledge;
 use crate::mqqb::Moment;

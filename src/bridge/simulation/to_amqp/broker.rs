@@ -4,7 +4,7 @@ use connector_api::DeliveryError;
 
 use super::Random;
 use super::audit::{Audit, Id, InjectedFailure};
-use crate::bridge::amqp_out::machine::BrokerLink;
+use crate::bridge::from_msmq::publishing::machine::BrokerLink;
 use crate::mqqb::Moment;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use connector_api::DeliveryError;
 
 use super::Environment;
 use super::audit::{Fate, Id, InjectedFailure};
-use crate::bridge::amqp_out::machine::{
+use crate::bridge::from_msmq::publishing::machine::{
     Action, BrokerLink, Event, ForwarderMachine, OnExpiry, OnUnroutable, QueuedMessage, SetAsideOutcome, Settings,
 };
 use crate::bridge::services::reader_lock::UnconfirmedPositions;

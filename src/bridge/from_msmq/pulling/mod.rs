@@ -7,10 +7,10 @@
 //!
 //! Admission is left to the forwarder: no sender has a copy of a pulled message, so even a refused one must be stored.
 
-pub(super) mod accounts;
-pub(super) mod login;
-pub(super) mod machine;
+pub(crate) mod accounts;
+pub(crate) mod login;
+pub(crate) mod machine;
 mod offer;
-pub(super) mod probe;
+pub(crate) mod probe;
 mod standby;
-pub(super) mod task;
+pub(crate) mod task;

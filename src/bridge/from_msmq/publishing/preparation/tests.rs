@@ -3,9 +3,9 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use super::*;
-use crate::bridge::amqp_out::dry_run::{DryOutcome, DryRun};
 use crate::bridge::encryption::decryptor::SenderTrustLevel;
 use crate::bridge::encryption::protector::MessageProtector;
+use crate::bridge::from_msmq::publishing::dry_run::{DryOutcome, DryRun};
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::peers::return_addresses::ReturnAddresses;
 use crate::bridge::routes::replies::OwnQueues;

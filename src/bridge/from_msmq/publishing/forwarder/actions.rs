@@ -5,12 +5,12 @@ use std::time::Duration;
 use connector_api::{DeliveryError, Fault, Message, Status};
 
 use super::{ForwarderDriver, MANY};
-use crate::bridge::amqp_out::in_flight::{PublishTicket, SettledBatch};
-use crate::bridge::amqp_out::machine::{Action, Event, QueuedMessage, RouteFailure, SetAsideOutcome};
-use crate::bridge::amqp_out::preparation::{PrepareError, PublishPreparer, expired};
-use crate::bridge::amqp_out::reading::DecodedMessage;
-use crate::bridge::amqp_out::refusal_exchange::DivertedMessage;
-use crate::bridge::amqp_out::set_aside::UndeliverableMessage;
+use crate::bridge::from_msmq::publishing::in_flight::{PublishTicket, SettledBatch};
+use crate::bridge::from_msmq::publishing::machine::{Action, Event, QueuedMessage, RouteFailure, SetAsideOutcome};
+use crate::bridge::from_msmq::publishing::preparation::{PrepareError, PublishPreparer, expired};
+use crate::bridge::from_msmq::publishing::reading::DecodedMessage;
+use crate::bridge::from_msmq::publishing::refusal_exchange::DivertedMessage;
+use crate::bridge::from_msmq::publishing::set_aside::UndeliverableMessage;
 use crate::bridge::queues::removals::Gathering;
 use crate::bridge::routes::order_gate::OrderGate;
 use crate::bridge::routes::pace::ConfirmPace;
