@@ -5,13 +5,11 @@
 //! and above these stages.
 
 mod acks;
-mod amqp_in;
 mod deliveries;
 mod encryption;
 mod explain;
 mod from_msmq;
 mod ids;
-mod msmq_out;
 mod peers;
 mod queue_admin;
 mod queues;
@@ -25,6 +23,7 @@ mod services;
 mod simulation;
 mod status;
 mod tap;
+mod to_msmq;
 pub mod translate;
 
 pub use crate::config::own_names::{OwnName, OwnNames};

@@ -27,7 +27,7 @@ const BRIDGE: &[&[&str]] = &[
     &["routes"],
     &["translate", "queues", "security_checks"],
     &["acks"],
-    &["from_msmq", "amqp_in", "msmq_out"],
+    &["from_msmq", "to_msmq"],
     &["queue_admin", "explain"],
     &["status"],
     &["runtime"],

@@ -39,9 +39,9 @@ const RULES: &[Rule] = &[
     // Neither do the state machines of the bridge.
     ban("src/bridge/from_msmq/pulling/machine", IO, &[]),
     ban("src/bridge/from_msmq/publishing/machine", IO, &[]),
-    ban("src/bridge/amqp_in/consumer", IO, &[]),
-    ban("src/bridge/amqp_in/consumer", &["crate::net", "crate::store::Store"], &[]),
-    ban("src/bridge/msmq_out/transmitter", IO, &[]),
+    ban("src/bridge/to_msmq/consuming/consumer", IO, &[]),
+    ban("src/bridge/to_msmq/consuming/consumer", &["crate::net", "crate::store::Store"], &[]),
+    ban("src/bridge/to_msmq/sending/transmitter", IO, &[]),
     ban("src/bridge/deliveries/tracker", IO, &[]),
     // Only through `crate::mqqb` and `crate::net`, so that the rules below see every use.
     ban("src", &["msmq::net", "msmq::session"], &["src/lib.rs"]),
@@ -97,8 +97,8 @@ const RULES: &[Rule] = &[
             &[
                 "src/bridge/translate",
                 "src/bridge/from_msmq/publishing/preparation.rs",
-                "src/bridge/amqp_in/task/preparation.rs",
-                "src/bridge/amqp_in/task/request.rs",
+                "src/bridge/to_msmq/consuming/task/preparation.rs",
+                "src/bridge/to_msmq/consuming/task/request.rs",
                 "src/bridge/tap.rs",
             ],
         )

@@ -234,8 +234,8 @@ fn the_state_machines_are_read_to_their_end_and_their_tests_are_not() {
     let of = |file: &str| sources.iter().find(|source| source.file == Path::new("src/bridge").join(file));
     for file in [
         "from_msmq/publishing/machine/mod.rs",
-        "amqp_in/consumer.rs",
-        "msmq_out/transmitter.rs",
+        "to_msmq/consuming/consumer.rs",
+        "to_msmq/sending/transmitter.rs",
         "deliveries/tracker.rs",
     ] {
         assert!(of(file).unwrap().mentions("Vec"), "{file}");

@@ -28,7 +28,6 @@ use std::time::Duration;
 
 use self::naming::{CALLED, ResolvedQueue};
 use crate::bridge::acks::Acknowledger;
-use crate::bridge::amqp_in::task::ConsumerFactory;
 use crate::bridge::deliveries::Deliveries;
 use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::routes::active_routes::ActiveRoutes;
@@ -42,6 +41,7 @@ use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::bridge::services::stored_packet::{StoredPacket, pulled_id};
+use crate::bridge::to_msmq::consuming::task::ConsumerFactory;
 use crate::mqqb::wire::{Frame, MessageClass, MessageId, UserMessage};
 use crate::net::{Clock, Stop};
 use crate::store::{NewMessage, Store, StoreError, StoredMessage};

@@ -11,7 +11,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::bridge::acks::Acknowledger;
-use crate::bridge::amqp_in::task::ConsumerFactory;
 use crate::bridge::from_msmq::publishing::forwarder::{Forwarder, ForwarderShutdown};
 use crate::bridge::from_msmq::publishing::pulled::PulledAdmission;
 use crate::bridge::from_msmq::publishing::set_aside::SetAsideHandler;
@@ -29,6 +28,7 @@ use crate::bridge::security_checks::SecurityChecker;
 use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::status::reconnects::Reconnects;
+use crate::bridge::to_msmq::consuming::task::ConsumerFactory;
 use crate::config::Acknowledge;
 use crate::net::{Stop, StopSwitch};
 use crate::telemetry::Counters;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::{Candidate, Plan};
-use crate::bridge::amqp_in::task::ConsumerTask;
 use crate::bridge::from_msmq::publishing::preparation::decrypt;
 use crate::bridge::queue_admin::QueueAdmin;
 use crate::bridge::queue_admin::move_refusal::MoveRefusal;
@@ -15,6 +14,7 @@ use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::queue_names::{PREFIX, SYSTEM_JOURNAL};
 use crate::bridge::services::stored_packet::StoredPacket;
+use crate::bridge::to_msmq::consuming::task::ConsumerTask;
 use crate::bridge::translate::JournalCopy;
 use crate::config::Delivery;
 use crate::config::queue_name::check_destination;

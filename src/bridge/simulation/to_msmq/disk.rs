@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{QUEUES, number};
-use crate::bridge::amqp_in::consumer::History;
 use crate::bridge::services::stored::read_packet;
+use crate::bridge::to_msmq::consuming::consumer::History;
 use crate::mqqb::wire::Guid;
 use crate::store::{DeliveryRecord, DeliveryUpdate, Position, QueueId, RowKey, StoredMessage};
 

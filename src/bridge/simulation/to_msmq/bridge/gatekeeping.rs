@@ -1,9 +1,11 @@
 //! Connects a [`Gate`] to the simulated disk, as `amqp_in/task/inspection.rs` does to the real one.
 
 use super::{Io, Write};
-use crate::bridge::amqp_in::consumer::{Changes, Conditions, Gate, GateOptions, History, Hold, Prefetch, Sharing};
 use crate::bridge::simulation::to_msmq::World;
 use crate::bridge::simulation::to_msmq::disk::Disk;
+use crate::bridge::to_msmq::consuming::consumer::{
+    Changes, Conditions, Gate, GateOptions, History, Hold, Prefetch, Sharing,
+};
 use crate::store::{QueueId, StoreError};
 
 pub(super) struct RouteGate {

@@ -7,10 +7,6 @@ use rand::RngExt;
 use super::gatekeeping::RouteGate;
 use super::ledger_link::TakeoverSession;
 use super::{Io, LedgerLink, Refusal, Route, Write};
-use crate::bridge::amqp_in::consumer::{
-    Action, CloseReason, Consumer, ConsumerOptions, Event, GateOptions, History, Hold, Prefetch, PreparedMessage,
-    SharingAction, TranslationJob, WindowLimits,
-};
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::tracker::{ChannelOptions, DeliveryTracker};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
@@ -18,6 +14,10 @@ use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::simulation::to_msmq::broker::place;
 use crate::bridge::simulation::to_msmq::disk::Disk;
 use crate::bridge::simulation::to_msmq::{BASE_PREFETCH, World, number};
+use crate::bridge::to_msmq::consuming::consumer::{
+    Action, CloseReason, Consumer, ConsumerOptions, Event, GateOptions, History, Hold, Prefetch, PreparedMessage,
+    SharingAction, TranslationJob, WindowLimits,
+};
 use crate::bridge::translate::{TranslationContext, encode, to_msmq};
 use crate::config::{ReturnOptions, ReturnRoute};
 use crate::mqqb::Moment;

@@ -1,8 +1,8 @@
 //! The copy of a delivery that cannot be sent, as `amqp_in/task/unsendable.rs` writes it before the rejection.
 
-use crate::bridge::amqp_in::consumer::{Event, TranslationJob};
 use crate::bridge::simulation::to_msmq::disk::Disk;
 use crate::bridge::simulation::to_msmq::{Unsendable, World, number};
+use crate::bridge::to_msmq::consuming::consumer::{Event, TranslationJob};
 
 pub(super) struct Refusal {
     pub(super) queue: usize,

@@ -1,4 +1,4 @@
 //! Consumes deliveries from a broker and stores them for their destinations. `consumer` decides, `intake` does the I/O.
 
-pub(super) mod consumer;
-pub(super) mod task;
+pub(crate) mod consumer;
+pub(crate) mod task;

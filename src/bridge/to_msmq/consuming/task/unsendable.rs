@@ -7,7 +7,6 @@ use connector_api::{Fault, FaultKind, IncomingMessage};
 
 use super::ConsumerTask;
 use super::preparation::PreparedPacket;
-use crate::bridge::amqp_in::consumer::{Event, TranslationJob};
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::routes::rejection::RefusalCode;
 use crate::bridge::security_checks::diagnosis::shortened;
@@ -17,6 +16,7 @@ use crate::bridge::services::kept_delivery::{KeptDelivery, identity_of};
 use crate::bridge::services::queue_names::{ROUTE_PREFIX, UNSENDABLE};
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tap;
+use crate::bridge::to_msmq::consuming::consumer::{Event, TranslationJob};
 use crate::config::Protection;
 use crate::mqqb::wire::FormatName;
 use crate::store::{BrokerMessageKey, Enqueued, NewMessage, Position, Requeue, SetAside, StoreError};

@@ -2,7 +2,7 @@
 
 mod expiry;
 mod sender;
-pub(super) mod transmitter;
+pub(crate) mod transmitter;
 mod undeliverable;
 mod write_budget;
 

@@ -6,9 +6,9 @@ use connector_api::Fault;
 use tokio::task::JoinHandle;
 
 use super::preparation::{Packet, unsendable};
-use crate::bridge::amqp_in::consumer::PreparedMessage;
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::encryption::signing::PendingSignature;
+use crate::bridge::to_msmq::consuming::consumer::PreparedMessage;
 use crate::bridge::translate::encode;
 use crate::mqqb::wire::UserMessage;
 use crate::security::{ProtectedPacket, RequiredProtection};

@@ -9,7 +9,6 @@ use super::jose::JweHandling;
 use super::request::ReplyError;
 use super::signing::{Frame, SigningTask};
 use super::{ConsumerTask, jose};
-use crate::bridge::amqp_in::consumer::{Event, PreparedMessage, TranslationJob};
 use crate::bridge::deliveries::tracker::EntryNumber;
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::queues::outgoing::queue::OutgoingQueueGuard;
@@ -20,6 +19,7 @@ use crate::bridge::services::renumbering::renumber;
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tap;
 use crate::bridge::tap::DeliveryEncryption;
+use crate::bridge::to_msmq::consuming::consumer::{Event, PreparedMessage, TranslationJob};
 use crate::bridge::translate::{
     Invalidation, Translated, TranslationContext, Unsendable, check_mode, for_windows, is_signed, pulled_from,
     returned, why_invalidated, without_copied_response_queue,
