@@ -7,21 +7,18 @@
 mod acks;
 mod deliveries;
 mod encryption;
-mod explain;
 mod from_msmq;
 mod ids;
+pub(crate) mod operator;
 mod peers;
-mod queue_admin;
 mod queues;
 mod requests;
-pub(crate) mod review;
 mod routes;
 mod runtime;
 mod security_checks;
 mod services;
 #[cfg(test)]
 mod simulation;
-mod status;
 mod tap;
 mod to_msmq;
 pub mod translate;
@@ -35,25 +32,39 @@ pub(crate) use encryption::key_use::KeyUse;
 pub use encryption::protector::{Credentials, MessageProtector};
 pub use encryption::reencryptor::Reencryptor;
 pub(crate) use encryption::stored::KeyMatcher;
-pub(crate) use explain::{
-    Breakdown, ExampleEncryption, Extremes, Rehearsal, RehearsalFindings, RehearsedMessage, RouteDescription,
-    StoredNames,
-};
-pub use explain::{
-    Example, ExampleDelivery, ExampleOutcome, ExplainError, ExplainedProperty, Explainer, ExplanationRow,
-    NameExplanation, Verdict,
-};
 pub(crate) use from_msmq::pulling::probe::{BrowsedQueue, ProbeError, QueueProbe};
 pub use from_msmq::receiving::ingress::Ingress;
 pub use ids::ordinals::MessageIdAllocator;
-pub use queue_admin::{
+pub(crate) use operator::explain::{
+    Breakdown, ExampleEncryption, Extremes, Rehearsal, RehearsalFindings, RehearsedMessage, RouteDescription,
+    StoredNames,
+};
+pub use operator::explain::{
+    Example, ExampleDelivery, ExampleOutcome, ExplainError, ExplainedProperty, Explainer, ExplanationRow,
+    NameExplanation, Verdict,
+};
+pub use operator::queue_admin::{
     BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, ImportCounts, Move, MoveRequest,
     OperationCounts, Peek, PeekRow, Purge, QueueAdmin, QueueError, Record, RecordReason, Replay, ReplayCounts,
     ReplayRequest, SetAsideMessage, SetAsideQueue,
 };
-pub(crate) use queue_admin::{
+pub(crate) use operator::queue_admin::{
     FailureGroup, Filter, PeekDetail, PeekedMessage, ReadableBody, RoutedRecord, Selector, Summary, preview,
 };
+pub(crate) use operator::status::RouteModes;
+pub(crate) use operator::status::balances::Discards;
+pub(crate) use operator::status::problems::{Audience, FullStatus, Problem};
+pub(crate) use operator::status::pulls::PullStatus;
+pub(crate) use operator::status::refusals::RecentRefusal;
+pub use operator::status::report::{
+    ConnectorStatus, DirectoryStatus, KeyCacheStatus, PrivateKeyStatus, QueueManagerStatus, QueueStatus, RefusalStatus,
+    ReturnRouteStatus, RouteStatus, SessionStatus, StatusReport,
+};
+pub(crate) use operator::status::sharing::SharedRoutes;
+pub use operator::status::snapshot::{
+    BridgeSnapshot, ConnectorStats, DirectoryStats, QueueStats, RouteStats, SessionStats,
+};
+pub use operator::status::{BridgeView, Readiness};
 pub use queues::outgoing::OutgoingQueues;
 pub use queues::outgoing::state::OutgoingState;
 pub use queues::outgoing::status::OutgoingStatus;
@@ -73,18 +84,6 @@ pub use services::balance::RouteBalance;
 pub use services::live::Reloadable;
 pub(crate) use services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
 pub use services::route_state::{RouteState, RouteStates};
-pub(crate) use status::RouteModes;
-pub(crate) use status::balances::Discards;
-pub(crate) use status::problems::{Audience, FullStatus, Problem};
-pub(crate) use status::pulls::PullStatus;
-pub(crate) use status::refusals::RecentRefusal;
-pub use status::report::{
-    ConnectorStatus, DirectoryStatus, KeyCacheStatus, PrivateKeyStatus, QueueManagerStatus, QueueStatus, RefusalStatus,
-    ReturnRouteStatus, RouteStatus, SessionStatus, StatusReport,
-};
-pub(crate) use status::sharing::SharedRoutes;
-pub use status::snapshot::{BridgeSnapshot, ConnectorStats, DirectoryStats, QueueStats, RouteStats, SessionStats};
-pub use status::{BridgeView, Readiness};
 
 #[doc(hidden)]
 pub use crate::compat::names::bridge::*;

@@ -13,7 +13,7 @@ use super::keys::KeySource;
 use super::systemd::SystemdNotifier;
 use super::{MakeConnector, configuration, environment};
 use crate::admin::reload::{ReloadReply, ReloadReport, ReloadRequests};
-use crate::bridge::review::leftovers::leftovers;
+use crate::bridge::operator::review::leftovers::leftovers;
 use crate::bridge::{BridgeView, Credentials, KeySlots, KeyUse, ReloadInput, ReloadPlan, Reloader, Stopping};
 use crate::config::problem::PROBLEMS_SHOWN;
 use crate::config::{

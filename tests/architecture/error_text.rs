@@ -22,10 +22,10 @@ const ADAPTERS: [&str; 17] = [
     "src/store/engine_errors.rs",
     // The answers of a bridge of an older version.
     "src/admin/socket.rs",
-    "src/bridge/status/problems/older_report.rs",
+    "src/bridge/operator/status/problems/older_report.rs",
     // These search for no wording of ours: for an operator's words, a label, numbers, and the name of a queue.
-    "src/bridge/queue_admin/filter.rs",
-    "src/bridge/queue_admin/set_aside.rs",
+    "src/bridge/operator/queue_admin/filter.rs",
+    "src/bridge/operator/queue_admin/set_aside.rs",
     "src/telemetry/text.rs",
     "connectors/api/src/conformance/inlets.rs",
 ];

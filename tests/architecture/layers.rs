@@ -22,14 +22,13 @@ const CRATE: &[&[&str]] = &[
 /// The modules of `src/bridge`, lowest layer first.
 const BRIDGE: &[&[&str]] = &[
     &["services"],
-    &["peers", "ids", "deliveries", "requests", "review", "tap"],
+    &["peers", "ids", "deliveries", "requests", "tap"],
     &["encryption"],
     &["routes"],
     &["translate", "queues", "security_checks"],
     &["acks"],
     &["from_msmq", "to_msmq"],
-    &["queue_admin", "explain"],
-    &["status"],
+    &["operator"],
     &["runtime"],
 ];
 

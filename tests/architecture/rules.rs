@@ -72,7 +72,7 @@ const RULES: &[Rule] = &[
     // HTTP has no authentication, so it gets only the redacted description of a fault.
     ban("src/admin/page", &["reveal", "Operator"], &[]),
     ban("src/admin/http", &["reveal", "Operator"], &[]),
-    ban("src/bridge/status", &["reveal"], &[]),
+    ban("src/bridge/operator/status", &["reveal"], &[]),
     // An error that stops a route is made from a fault, through the `Reporter`. Otherwise it has no remedy.
     ban(
         "connectors",

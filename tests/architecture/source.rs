@@ -240,5 +240,5 @@ fn the_state_machines_are_read_to_their_end_and_their_tests_are_not() {
     ] {
         assert!(of(file).unwrap().mentions("Vec"), "{file}");
     }
-    assert!(of("simulation/mod.rs").is_none() && of("status/problems/tests.rs").is_none());
+    assert!(of("simulation/mod.rs").is_none() && of("operator/status/problems/tests.rs").is_none());
 }

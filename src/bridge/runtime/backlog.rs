@@ -5,7 +5,7 @@
 
 use tokio::task::{JoinError, spawn_blocking};
 
-use crate::bridge::queue_admin::UNKNOWN_ROUTE;
+use crate::bridge::operator::queue_admin::UNKNOWN_ROUTE;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::return_entry::routes_to;
 use crate::bridge::routes::{RouteEntry, RouteTable};

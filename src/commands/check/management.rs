@@ -1,7 +1,7 @@
 //! The part of `check --online` that reads a broker's management API.
 
 use super::overview::Promises;
-use crate::bridge::review::{self, Review};
+use crate::bridge::operator::review::{self, Review};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::write_escaped;
 use crate::config::{Problem, Settings, Severity};

@@ -6,7 +6,7 @@ use connector_api::{BrokerUri, TlsFiles};
 use jiff::Timestamp;
 use mqbridge_tls::{Advice, key_file};
 
-use crate::bridge::review;
+use crate::bridge::operator::review;
 use crate::config::entra::EntraConfig;
 use crate::config::files::{MAX_FILE_SIZE, read_bytes};
 use crate::config::machines::MachineLogin;

@@ -4,10 +4,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::{Candidate, Plan};
-use crate::bridge::queue_admin::QueueAdmin;
-use crate::bridge::queue_admin::move_refusal::MoveRefusal;
-use crate::bridge::queue_admin::naming::{ResolvedQueue, is_same_name};
-use crate::bridge::queue_admin::origin::{RouteRecord, fixed_destination};
+use crate::bridge::operator::queue_admin::QueueAdmin;
+use crate::bridge::operator::queue_admin::move_refusal::MoveRefusal;
+use crate::bridge::operator::queue_admin::naming::{ResolvedQueue, is_same_name};
+use crate::bridge::operator::queue_admin::origin::{RouteRecord, fixed_destination};
 use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
@@ -19,7 +19,7 @@ use crate::store::{Change, Requeue, StoredMessage};
 use crate::telemetry::text::shell_quoted;
 
 impl QueueAdmin {
-    pub(in crate::bridge::queue_admin) async fn plan_replay(
+    pub(in crate::bridge::operator::queue_admin) async fn plan_replay(
         &self,
         from: &ResolvedQueue,
         candidate: &Candidate<'_>,

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::observations::{Observations, RouteFault, WaitingPlace};
 use super::{Audience, Problem};
-use crate::bridge::status::BridgeView;
-use crate::bridge::status::refusals::RECENT;
-use crate::bridge::status::route_health::Obstacle;
+use crate::bridge::operator::status::BridgeView;
+use crate::bridge::operator::status::refusals::RECENT;
+use crate::bridge::operator::status::route_health::Obstacle;
 use crate::net::TurnedAway;
 use crate::telemetry::refusal_causes::explain_refusal;
 use crate::telemetry::text::counted;

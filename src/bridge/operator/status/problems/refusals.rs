@@ -4,9 +4,9 @@
 use super::Problem;
 use super::kept::kept_as;
 use super::observations::Observations;
+use crate::bridge::operator::status::BridgeView;
+use crate::bridge::operator::status::refusals::RECENT;
 use crate::bridge::routes::active_routes::ActiveRoutes;
-use crate::bridge::status::BridgeView;
-use crate::bridge::status::refusals::RECENT;
 use crate::telemetry::refusal_causes::{Dependency, EXPIRED, RefusalGroup};
 use crate::telemetry::text::{counted, span};
 

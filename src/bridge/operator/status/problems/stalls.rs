@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::Problem;
+use crate::bridge::operator::status::BridgeView;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::services::route_state::RouteState;
-use crate::bridge::status::BridgeView;
 use crate::mqqb::Moment;
 use crate::telemetry::wait::Awaited;
 

@@ -10,7 +10,7 @@ use connector_api::{Fault, FaultKind};
 use futures_util::future::join_all;
 
 use super::BridgeView;
-use crate::bridge::review::{self, Finding, Review};
+use crate::bridge::operator::review::{self, Finding, Review};
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::order_gate::OrderGate;
 use crate::config::ManagementConfig;

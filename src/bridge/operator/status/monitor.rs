@@ -8,7 +8,7 @@ use super::BridgeView;
 use super::problems::lifecycle::{Change, Ending, Flow, Identity, ProblemTracker, Step};
 use super::problems::{Audience, Problem};
 use super::summary::{self, Summaries};
-use crate::bridge::queue_admin::QueueKind;
+use crate::bridge::operator::queue_admin::QueueKind;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::route_state::RouteState;
 use crate::mqqb::Moment;

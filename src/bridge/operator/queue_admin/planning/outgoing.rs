@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use super::Candidate;
 use super::sending::readdress;
-use crate::bridge::queue_admin::QueueAdmin;
-use crate::bridge::queue_admin::move_refusal::MoveRefusal;
-use crate::bridge::queue_admin::naming::is_same_name;
-use crate::bridge::queue_admin::origin::sends_to;
+use crate::bridge::operator::queue_admin::QueueAdmin;
+use crate::bridge::operator::queue_admin::move_refusal::MoveRefusal;
+use crate::bridge::operator::queue_admin::naming::is_same_name;
+use crate::bridge::operator::queue_admin::origin::sends_to;
 use crate::bridge::routes::return_entry::{ReturnEntry, routes_to};
 use crate::bridge::services::stored::deadline;
 use crate::bridge::translate::encode;
@@ -94,7 +94,7 @@ impl QueueAdmin {
 
     /// Builds the move that sends a message again, as `packet`. A transactional one gets a new sequence number, which
     /// is derived from the row's position.
-    pub(in crate::bridge::queue_admin) fn resend(
+    pub(in crate::bridge::operator::queue_admin) fn resend(
         &self,
         candidate: &Candidate<'_>,
         packet: &ProtectedPacket,

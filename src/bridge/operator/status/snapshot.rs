@@ -9,7 +9,7 @@ use super::BridgeView;
 use super::report::{ConnectorStatus, DirectoryStatus, QueueManagerStatus, QueueStatus, SessionStatus};
 use super::route_health::RouteHealth;
 use crate::bridge::encryption::decryptor::DecryptionStats;
-use crate::bridge::queue_admin::QueueKind;
+use crate::bridge::operator::queue_admin::QueueKind;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::redaction::Audience;

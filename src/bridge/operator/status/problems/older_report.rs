@@ -3,8 +3,8 @@
 use connector_api::{Fault, FaultKind};
 
 use super::observations::{ConnectorFault, DestinationFault, Observations, RouteFault, WaitingPlace, unreachable};
-use crate::bridge::status::report::{ConnectorStatus, StatusReport};
-use crate::bridge::status::route_health::Obstacle;
+use crate::bridge::operator::status::report::{ConnectorStatus, StatusReport};
+use crate::bridge::operator::status::route_health::Obstacle;
 
 impl Observations {
     /// Reads the report of a bridge that lists no problems itself. It has only the texts of the faults.

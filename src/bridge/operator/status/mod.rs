@@ -1,18 +1,18 @@
 //! Status, health and statistics of a running bridge.
 
-pub(super) mod balances;
+pub(crate) mod balances;
 mod brokers;
 mod expiry;
-pub(super) mod heartbeat;
+pub(crate) mod heartbeat;
 mod monitor;
-pub(super) mod problems;
-pub(super) mod pulls;
-pub(super) mod reconnects;
-pub(super) mod refusals;
-pub(super) mod report;
+pub(crate) mod problems;
+pub(crate) mod pulls;
+pub(crate) mod reconnects;
+pub(crate) mod refusals;
+pub(crate) mod report;
 mod route_health;
-pub(super) mod sharing;
-pub(super) mod snapshot;
+pub(crate) mod sharing;
+pub(crate) mod snapshot;
 mod summary;
 mod time_limits;
 
@@ -31,7 +31,7 @@ use self::report::{QueueStatus, StatusReport};
 use self::snapshot::BridgeSnapshot;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::from_msmq::receiving::ports::PortState;
-use crate::bridge::queue_admin::{QueueAdmin, QueueKind};
+use crate::bridge::operator::queue_admin::{QueueAdmin, QueueKind};
 use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::admission::Admission;
@@ -78,17 +78,17 @@ pub struct BridgeView {
 }
 
 /// The dependencies of the status view.
-pub(super) struct BridgeViewParts<'a> {
-    pub(super) name: String,
-    pub(super) guid: Guid,
-    pub(super) ports: Reloadable<PortState>,
-    pub(super) active_routes: Reloadable<ActiveRoutes>,
-    pub(super) internal: QueueAdmin,
-    pub(super) sessions: Sessions,
-    pub(super) services: &'a Services,
-    pub(super) reconnects: Reconnects,
-    pub(super) decryptor: BodyDecryptor,
-    pub(super) directory: Option<Arc<dyn Directory>>,
+pub(crate) struct BridgeViewParts<'a> {
+    pub(crate) name: String,
+    pub(crate) guid: Guid,
+    pub(crate) ports: Reloadable<PortState>,
+    pub(crate) active_routes: Reloadable<ActiveRoutes>,
+    pub(crate) internal: QueueAdmin,
+    pub(crate) sessions: Sessions,
+    pub(crate) services: &'a Services,
+    pub(crate) reconnects: Reconnects,
+    pub(crate) decryptor: BodyDecryptor,
+    pub(crate) directory: Option<Arc<dyn Directory>>,
 }
 
 /// Whether a bridge can forward messages, for `/readyz`.
@@ -101,7 +101,7 @@ pub enum Readiness {
 }
 
 impl BridgeView {
-    pub(super) fn new(parts: BridgeViewParts<'_>) -> Self {
+    pub(crate) fn new(parts: BridgeViewParts<'_>) -> Self {
         let BridgeViewParts {
             name,
             guid,
@@ -209,7 +209,7 @@ impl BridgeView {
     }
 
     /// Starts the tasks that watch the bridge until `stop`.
-    pub(super) fn spawn_tasks(self: &Arc<Self>, tasks: &mut JoinSet<()>, stop: &Stop) {
+    pub(crate) fn spawn_tasks(self: &Arc<Self>, tasks: &mut JoinSet<()>, stop: &Stop) {
         tasks.spawn(Arc::clone(self).keep(stop.clone()));
         tasks.spawn(monitor::run(Arc::clone(self), stop.clone()));
         tasks.spawn(brokers::run(Arc::clone(self), stop.clone()));

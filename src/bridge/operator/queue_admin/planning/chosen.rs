@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use bytes::Bytes;
 
 use super::Candidate;
-use crate::bridge::queue_admin::move_refusal::MoveRefusal;
-use crate::bridge::queue_admin::naming::{CALLED, QueueKind, ResolvedQueue, destination, is_same_name};
-use crate::bridge::queue_admin::{QueueAdmin, QueueError};
+use crate::bridge::operator::queue_admin::move_refusal::MoveRefusal;
+use crate::bridge::operator::queue_admin::naming::{CALLED, QueueKind, ResolvedQueue, destination, is_same_name};
+use crate::bridge::operator::queue_admin::{QueueAdmin, QueueError};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored_packet::StoredPacket;
@@ -17,7 +17,7 @@ use crate::store::SetAside;
 
 impl QueueAdmin {
     /// Checks that messages may be moved from one queue to the other.
-    pub(in crate::bridge::queue_admin) fn check_move(
+    pub(in crate::bridge::operator::queue_admin) fn check_move(
         &self,
         from: &ResolvedQueue,
         to: &ResolvedQueue,
@@ -111,13 +111,13 @@ impl QueueAdmin {
     }
 
     /// Returns the queue of the route that pulls from where a pulled message comes from, if any.
-    pub(in crate::bridge::queue_admin) fn pulling_queue_of(&self, frame: &Bytes) -> Option<String> {
+    pub(in crate::bridge::operator::queue_admin) fn pulling_queue_of(&self, frame: &Bytes) -> Option<String> {
         let origin = PulledPacket::from_frame(frame).ok()?.origin;
         self.admission.routes().of_path(&local_queue_of(&origin).to_lowercase()).map(|route| route.path())
     }
 
     /// Returns the route queue that a message is addressed to, if any.
-    pub(in crate::bridge::queue_admin) fn queue_of(&self, message: &UserMessage) -> Option<String> {
+    pub(in crate::bridge::operator::queue_admin) fn queue_of(&self, message: &UserMessage) -> Option<String> {
         let (name, routes) = (message.destination()?, self.admission.routes());
         let route = match &name {
             FormatName::Direct(direct) => routes.by_direct(direct).cloned(),

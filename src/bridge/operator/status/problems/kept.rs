@@ -6,10 +6,10 @@ use std::sync::{Mutex, PoisonError};
 
 use super::observations::Observations;
 use super::{Audience, Problem};
-use crate::bridge::queue_admin::{FailureGroup, QueueKind};
+use crate::bridge::operator::queue_admin::{FailureGroup, QueueKind};
+use crate::bridge::operator::status::BridgeView;
+use crate::bridge::operator::status::report::QueueStatus;
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
-use crate::bridge::status::BridgeView;
-use crate::bridge::status::report::QueueStatus;
 use crate::telemetry::text::counted;
 
 pub(super) const KINDS: [&str; 3] = ["refused-kept", "set-aside", "dead-letters"];
@@ -22,7 +22,7 @@ const CAUSE_BYTES: usize = 1200;
 
 /// The last reading of each queue, so that the disk is read only after a change.
 #[derive(Debug, Default)]
-pub(in crate::bridge::status) struct KeptCauses(Mutex<BTreeMap<String, (QueueVersion, Vec<FailureGroup>)>>);
+pub(in crate::bridge::operator::status) struct KeptCauses(Mutex<BTreeMap<String, (QueueVersion, Vec<FailureGroup>)>>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct QueueVersion {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use super::{Candidate, Plan};
 use crate::bridge::from_msmq::publishing::preparation::decrypt;
-use crate::bridge::queue_admin::QueueAdmin;
-use crate::bridge::queue_admin::move_refusal::MoveRefusal;
-use crate::bridge::queue_admin::naming::{QueueKind, ResolvedQueue, is_same_name, outgoing_destination};
-use crate::bridge::queue_admin::origin::{RouteRecord, fixed_destination};
+use crate::bridge::operator::queue_admin::QueueAdmin;
+use crate::bridge::operator::queue_admin::move_refusal::MoveRefusal;
+use crate::bridge::operator::queue_admin::naming::{QueueKind, ResolvedQueue, is_same_name, outgoing_destination};
+use crate::bridge::operator::queue_admin::origin::{RouteRecord, fixed_destination};
 use crate::bridge::queues::outgoing::QueuePurpose;
 use crate::bridge::routes::BodyHandling;
 use crate::bridge::routes::return_entry::ReturnEntry;
@@ -22,7 +22,7 @@ use crate::mqqb::wire::{FormatName, Guid, QueueField, UserMessage};
 
 impl QueueAdmin {
     /// Plans for a message that is moved to a route to MSMQ. `is_meant` if it is that route's, or was selected by route.
-    pub(in crate::bridge::queue_admin) async fn plan_handover(
+    pub(in crate::bridge::operator::queue_admin) async fn plan_handover(
         &self,
         from: &ResolvedQueue,
         candidate: &Candidate<'_>,

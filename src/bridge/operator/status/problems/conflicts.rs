@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use super::Problem;
+use crate::bridge::operator::status::refusals::RECENT;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::sharing::Conflict;
-use crate::bridge::status::refusals::RECENT;
 use crate::mqqb::Moment;
 
 /// The names of the routes that have each conflict.

@@ -69,21 +69,21 @@ pub(super) use self::naming::QueueKind;
 /// A handle for inspecting and changing the queues in the store. Cheap to clone.
 #[derive(Clone)]
 pub struct QueueAdmin {
-    pub(super) store: Store,
-    pub(super) admission: Arc<Admission>,
-    pub(super) outgoing: OutgoingQueues,
-    pub(super) acknowledger: Acknowledger,
-    pub(super) deliveries: Deliveries,
-    pub(super) dead_letter_quota: u64,
-    pub(super) refused_quota: u64,
-    pub(super) services: Arc<Services>,
-    pub(super) checker: SecurityChecker,
-    pub(super) consumers: ConsumerFactory,
-    pub(super) active_routes: Reloadable<ActiveRoutes>,
-    pub(super) clock: Clock,
-    pub(super) cpu_pool: CpuPool,
+    pub(crate) store: Store,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) outgoing: OutgoingQueues,
+    pub(crate) acknowledger: Acknowledger,
+    pub(crate) deliveries: Deliveries,
+    pub(crate) dead_letter_quota: u64,
+    pub(crate) refused_quota: u64,
+    pub(crate) services: Arc<Services>,
+    pub(crate) checker: SecurityChecker,
+    pub(crate) consumers: ConsumerFactory,
+    pub(crate) active_routes: Reloadable<ActiveRoutes>,
+    pub(crate) clock: Clock,
+    pub(crate) cpu_pool: CpuPool,
     /// Ends running operations when the bridge stops.
-    pub(super) stop: Stop,
+    pub(crate) stop: Stop,
 }
 
 /// Why a queue operation failed or ended early.

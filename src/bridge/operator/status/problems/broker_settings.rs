@@ -3,9 +3,9 @@
 use super::Problem;
 use super::diagnosis::Diagnosis;
 use super::observations::Observations;
-use crate::bridge::review::Finding;
-use crate::bridge::status::brokers::BrokerReview;
-use crate::bridge::status::route_health::Obstacle;
+use crate::bridge::operator::review::Finding;
+use crate::bridge::operator::status::brokers::BrokerReview;
+use crate::bridge::operator::status::route_health::Obstacle;
 
 const KIND: &str = "broker-setting";
 /// One policy can affect thousands of queues.
