@@ -1,7 +1,7 @@
 //! The queues that no route owns, and removal from any queue.
 
-pub(super) mod dead_letters;
-pub(super) mod outgoing;
-pub(super) mod refused;
-pub(super) mod removals;
-pub(super) mod system;
+pub(crate) mod dead_letters;
+pub(crate) mod outgoing;
+pub(crate) mod refused;
+pub(crate) mod removals;
+pub(crate) mod system;
