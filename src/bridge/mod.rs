@@ -4,15 +4,10 @@
 //! `amqp_in` stores each delivery in an outgoing queue, and `msmq_out` sends it. ARCHITECTURE.md lists the layers below
 //! and above these stages.
 
-mod acks;
-mod deliveries;
 mod encryption;
 mod from_msmq;
-mod ids;
 pub(crate) mod operator;
 mod peers;
-mod queues;
-mod requests;
 mod routes;
 mod runtime;
 mod security_checks;
@@ -21,12 +16,10 @@ mod services;
 mod simulation;
 mod tap;
 mod to_msmq;
+mod tracking;
 pub mod translate;
 
 pub use crate::config::own_names::{OwnName, OwnNames};
-pub use acks::Acknowledger;
-#[cfg(any(test, fuzzing))]
-pub use deliveries::ledger::oracle::check_ledger;
 pub use encryption::decryptor::{BodyDecryptor, DecryptionStats};
 pub(crate) use encryption::key_use::KeyUse;
 pub use encryption::protector::{Credentials, MessageProtector};
@@ -34,7 +27,6 @@ pub use encryption::reencryptor::Reencryptor;
 pub(crate) use encryption::stored::KeyMatcher;
 pub(crate) use from_msmq::pulling::probe::{BrowsedQueue, ProbeError, QueueProbe};
 pub use from_msmq::receiving::ingress::Ingress;
-pub use ids::ordinals::MessageIdAllocator;
 pub(crate) use operator::explain::{
     Breakdown, ExampleEncryption, Extremes, Rehearsal, RehearsalFindings, RehearsedMessage, RouteDescription,
     StoredNames,
@@ -65,9 +57,6 @@ pub use operator::status::snapshot::{
     BridgeSnapshot, ConnectorStats, DirectoryStats, QueueStats, RouteStats, SessionStats,
 };
 pub use operator::status::{BridgeView, Readiness};
-pub use queues::outgoing::OutgoingQueues;
-pub use queues::outgoing::state::OutgoingState;
-pub use queues::outgoing::status::OutgoingStatus;
 pub use routes::admission::Admission;
 pub use routes::authentication_flags::AuthenticationFlags;
 pub use routes::registered::QueueObject;
@@ -84,6 +73,13 @@ pub use services::balance::RouteBalance;
 pub use services::live::Reloadable;
 pub(crate) use services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
 pub use services::route_state::{RouteState, RouteStates};
+pub use tracking::acks::Acknowledger;
+#[cfg(any(test, fuzzing))]
+pub use tracking::deliveries::ledger::oracle::check_ledger;
+pub use tracking::ids::ordinals::MessageIdAllocator;
+pub use tracking::queues::outgoing::OutgoingQueues;
+pub use tracking::queues::outgoing::state::OutgoingState;
+pub use tracking::queues::outgoing::status::OutgoingStatus;
 
 #[doc(hidden)]
 pub use crate::compat::names::bridge::*;

@@ -22,11 +22,10 @@ const CRATE: &[&[&str]] = &[
 /// The modules of `src/bridge`, lowest layer first.
 const BRIDGE: &[&[&str]] = &[
     &["services"],
-    &["peers", "ids", "deliveries", "requests", "tap"],
+    &["peers", "tap"],
     &["encryption"],
     &["routes"],
-    &["translate", "queues", "security_checks"],
-    &["acks"],
+    &["translate", "security_checks", "tracking"],
     &["from_msmq", "to_msmq"],
     &["operator"],
     &["runtime"],
@@ -67,7 +66,7 @@ fn an_import_from_a_higher_layer_is_reported() {
     let reversed: Vec<_> = BRIDGE.iter().rev().copied().collect();
     assert!(
         violations(&["bridge"], &reversed)
-            .contains("src/bridge/acks/mod.rs imports bridge::routes::admission::Admission")
+            .contains("src/bridge/tracking/acks/mod.rs imports bridge::routes::admission::Admission")
     );
 }
 

@@ -42,7 +42,7 @@ const RULES: &[Rule] = &[
     ban("src/bridge/to_msmq/consuming/consumer", IO, &[]),
     ban("src/bridge/to_msmq/consuming/consumer", &["crate::net", "crate::store::Store"], &[]),
     ban("src/bridge/to_msmq/sending/transmitter", IO, &[]),
-    ban("src/bridge/deliveries/tracker", IO, &[]),
+    ban("src/bridge/tracking/deliveries/tracker", IO, &[]),
     // Only through `crate::mqqb` and `crate::net`, so that the rules below see every use.
     ban("src", &["msmq::net", "msmq::session"], &["src/lib.rs"]),
     ban("src/store", &["crate::net", "crate::mqqb::session"], &[]),

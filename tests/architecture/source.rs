@@ -236,7 +236,7 @@ fn the_state_machines_are_read_to_their_end_and_their_tests_are_not() {
         "from_msmq/publishing/machine/mod.rs",
         "to_msmq/consuming/consumer.rs",
         "to_msmq/sending/transmitter.rs",
-        "deliveries/tracker.rs",
+        "tracking/deliveries/tracker.rs",
     ] {
         assert!(of(file).unwrap().mentions("Vec"), "{file}");
     }

@@ -153,7 +153,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("directory_damaged", "tests/directory/ldap/lookups.rs"),
     ("directory_connected", "tests/directory/ldap/failover.rs"),
     ("directory_lost", "tests/directory/ldap/failover.rs"),
-    ("acknowledgments_overdue", "src/bridge/acks/delivery_wait.rs"),
+    ("acknowledgments_overdue", "src/bridge/tracking/acks/delivery_wait.rs"),
     ("delivery_records_damaged", "src/store/deliveries.rs"),
     ("store_stalled", "src/daemon/systemd.rs"),
     ("store_answers", "src/daemon/systemd.rs"),

@@ -17,14 +17,14 @@ use tokio::task::JoinSet;
 
 use self::reload::Reloader;
 use self::supervisor::{RouteSupervisor, Stopping};
-use crate::bridge::acks::received::AckReceiver;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::{Credentials, MessageProtector};
-use crate::bridge::ids::rollback::RollbackGuard;
 use crate::bridge::operator::status::BridgeView;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::routes::RouteTableError;
 use crate::bridge::to_msmq::sending::SenderTasks;
+use crate::bridge::tracking::acks::received::AckReceiver;
+use crate::bridge::tracking::ids::rollback::RollbackGuard;
 use crate::config::Config;
 use crate::directory::{Directory, Unavailable};
 use crate::mqqb::wire::Guid;

@@ -8,9 +8,9 @@ use connector_api::Message;
 use super::preparation::{PrepareError, PublishPreparer};
 use super::pulled::PulledAdmission;
 use super::reading::DecodedMessage;
-use crate::bridge::requests::Requests;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::cpu_pool::CpuPool;
+use crate::bridge::tracking::requests::Requests;
 use crate::net::Clock;
 use crate::store::{Position, StoredMessage};
 

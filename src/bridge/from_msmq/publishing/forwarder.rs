@@ -18,13 +18,13 @@ use super::reading::{Cursors, DecodedMessage};
 use super::refusal_exchange::RefusalExchanges;
 use super::reply_attempts::ReplyAttempts;
 use super::set_aside::SetAsideHandler;
-use crate::bridge::queues::removals::Removals;
-use crate::bridge::requests::Requests;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::order_gate::OrderState;
 use crate::bridge::services::Services;
 use crate::bridge::services::reader_lock::UnconfirmedPositions;
 use crate::bridge::services::route_state::RouteState;
+use crate::bridge::tracking::queues::removals::Removals;
+use crate::bridge::tracking::requests::Requests;
 use crate::config::{FailureDestination, UnroutablePolicy};
 use crate::net::Stop;
 

@@ -16,12 +16,12 @@ use super::reading::DecodedMessage;
 use super::set_aside::UndeliverableMessage;
 use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptFailure, DecryptionRequester};
 use crate::bridge::encryption::reencryptor::{ReencryptError, ReencryptionKey, Reencryptor};
-use crate::bridge::requests::Requests;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::bridge::security_checks::diagnosis::ambiguous_body;
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::services::stored_packet::{StoredPacket, pulled_id};
+use crate::bridge::tracking::requests::Requests;
 use crate::bridge::translate::frameworks::UNPARSED;
 use crate::bridge::translate::{
     ConversionResult, DestinationText, ForwardedBody, ProcessedBody, QueueTime, Untranslatable, add_pulled_headers,

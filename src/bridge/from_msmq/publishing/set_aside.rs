@@ -7,14 +7,14 @@ use tracing::field::DisplayValue;
 
 use super::machine::SetAsideOutcome;
 use super::pulled::PulledRefusal;
-use crate::bridge::acks::Acknowledger;
-use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::services::stored_packet::{SessionMessage, StoredPacket};
+use crate::bridge::tracking::acks::Acknowledger;
+use crate::bridge::tracking::queues::dead_letters::DeadLetters;
 use crate::config::Acknowledge;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId};
 use crate::store::{IfFull, NewMessage, Position, QueueId, Reason, SetAside, StoreError, Transfer, TransferItem};

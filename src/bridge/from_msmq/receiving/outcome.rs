@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::log_events::MessageLogFields;
 use super::refusal_report::{Keeping, RefusalReport};
-use crate::bridge::acks::delayed_acks::DelayedAckSlot;
-use crate::bridge::acks::order_acks::OrderAcks;
 use crate::bridge::encryption::decrypted::DecryptedBodyGuard;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::services::Services;
+use crate::bridge::tracking::acks::delayed_acks::DelayedAckSlot;
+use crate::bridge::tracking::acks::order_acks::OrderAcks;
 use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
 use crate::mqqb::wire::{DeliveryMode, Guid, UserMessage};
 use crate::net::{Peer, SettlementHandle};

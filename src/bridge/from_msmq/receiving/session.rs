@@ -7,13 +7,13 @@ use tokio::sync::{mpsc, watch};
 
 use super::ingress::{CheckedMessage, Ingress};
 use super::unreadable::UnreadablePacket;
-use crate::bridge::acks::order_acks::DestinationKeys;
-use crate::bridge::acks::received::AckBatch;
 use crate::bridge::encryption::decryptor::{DecryptionRequester, SenderTrustLevel};
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::RouteCache;
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::security_checks::{NotAdmitted, SecurityCheckResult, SecurityChecker, SessionLiveness};
+use crate::bridge::tracking::acks::order_acks::DestinationKeys;
+use crate::bridge::tracking::acks::received::AckBatch;
 use crate::mqqb::wire::{UndecodableMessage, UserKind, UserMessage};
 use crate::net::{MessageHandler, Peer, ReceivedMessage, SettlementHandle};
 use crate::store::Stream;

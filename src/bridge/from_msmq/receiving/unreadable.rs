@@ -11,10 +11,10 @@ use tracing::field::DisplayValue;
 
 use super::ingress::Ingress;
 use super::log_events::MessageLogFields;
-use crate::bridge::acks::order_acks::{DestinationKeys, in_sequence};
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::queue_names::UNREADABLE;
+use crate::bridge::tracking::acks::order_acks::{DestinationKeys, in_sequence};
 use crate::mqqb::sequence::OrderCheck;
 use crate::mqqb::wire::{BaseHeader, Guid, MessageClass, MessageId, UndecodableMessage, UserMessage};
 use crate::net::{Peer, SettlementHandle};

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use super::{QueueAdmin, QueueError};
-use crate::bridge::queues::outgoing::QueuePurpose;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::queue_names::{
     DEAD_LETTERS, FAILED, FINAL_PREFIX, JOURNAL, PREFIX, REFUSED, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE,
     system_queue,
 };
+use crate::bridge::tracking::queues::outgoing::QueuePurpose;
 use crate::config::check_sub_queue;
 use crate::config::machines::PULL_PREFIX;
 use crate::config::queue_name::check_destination;

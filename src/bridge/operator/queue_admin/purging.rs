@@ -3,8 +3,8 @@
 use super::naming::QueueKind;
 use super::selection::{Purpose, Selection};
 use super::{Condition, Filter, OperationCounts, QueueAdmin, QueueError, Selector, decode};
-use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::services::queue_names::TRANSACTIONAL_DEAD_LETTERS;
+use crate::bridge::tracking::deliveries::tracker::SendOutcome;
 use crate::mqqb::wire::MessageClass;
 
 /// A purge in progress. Dropping it ends the purge; messages already removed are not restored.

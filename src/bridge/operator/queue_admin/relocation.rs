@@ -9,10 +9,10 @@ use super::origin::RouteRecord;
 use super::planning::{Admitted, Candidate, Plan};
 use super::selection::Selection;
 use super::{OperationCounts, QueueAdmin, QueueError, ReplayCounts, Selector, decode};
-use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::security_checks::diagnosis::shortened;
 use crate::bridge::services::reader_lock::OperatorLockGuard;
+use crate::bridge::tracking::deliveries::tracker::SendOutcome;
 use crate::mqqb::wire::MessageClass;
 use crate::store::{
     Change, IfFull, NewMessage, Reason, Requeue, RoutedMessage, SetAside, StoreError, StoredMessage, Transfer,

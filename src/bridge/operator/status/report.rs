@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::snapshot::{BridgeSnapshot, RouteStats};
 use crate::bridge::encryption::decryptor::DecryptionStats;
 use crate::bridge::operator::queue_admin::QueueKind;
-use crate::bridge::queues::outgoing::status::OutgoingStatus;
+use crate::bridge::tracking::queues::outgoing::status::OutgoingStatus;
 use crate::directory::cached::CacheReport;
 use crate::directory::{DirectoryHealth, Reachability};
 use crate::mqqb::Moment;

@@ -10,12 +10,12 @@ use super::report::{ConnectorStatus, DirectoryStatus, QueueManagerStatus, QueueS
 use super::route_health::RouteHealth;
 use crate::bridge::encryption::decryptor::DecryptionStats;
 use crate::bridge::operator::queue_admin::QueueKind;
-use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::redaction::Audience;
 use crate::bridge::routes::rejection::RefusalCode;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
 use crate::bridge::services::route_state::RouteState;
+use crate::bridge::tracking::queues::outgoing::status::OutgoingStatus;
 use crate::config::Destination;
 use crate::directory::cached::{CacheCounts, CacheReport};
 use crate::mqqb::Moment;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::bridge::deliveries::ledger::{Entry, Ledger};
+use crate::bridge::tracking::deliveries::ledger::{Entry, Ledger};
 
 #[derive(Default)]
 pub(super) struct LedgerStream {

@@ -12,13 +12,13 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use self::sender::OutgoingSender;
-use crate::bridge::acks::Acknowledger;
-use crate::bridge::deliveries::Deliveries;
-use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::connections::Connections;
-use crate::bridge::queues::outgoing::{OpenedQueues, OutgoingQueues};
-use crate::bridge::queues::system::SystemQueues;
 use crate::bridge::services::balance::Balances;
+use crate::bridge::tracking::acks::Acknowledger;
+use crate::bridge::tracking::deliveries::Deliveries;
+use crate::bridge::tracking::ids::rollback::EpochWatch;
+use crate::bridge::tracking::queues::outgoing::{OpenedQueues, OutgoingQueues};
+use crate::bridge::tracking::queues::system::SystemQueues;
 use crate::net::{Clock, Stop};
 use crate::store::Store;
 use crate::telemetry::Counters;

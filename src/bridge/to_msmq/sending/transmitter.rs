@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 
-use crate::bridge::deliveries::Source;
-use crate::bridge::deliveries::tracker::{DeliveryTracker, SendPermission};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::services::stored::{deadline, read_packet};
+use crate::bridge::tracking::deliveries::Source;
+use crate::bridge::tracking::deliveries::tracker::{DeliveryTracker, SendPermission};
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::{OutgoingSequence, SendAction, SequencePosition};
 use crate::mqqb::wire::{MessageClass, MessageId, UserHeader, UserMessage};

@@ -11,7 +11,6 @@ use crate::bridge::from_msmq::publishing::preparation::{PrepareError, PublishPre
 use crate::bridge::from_msmq::publishing::reading::DecodedMessage;
 use crate::bridge::from_msmq::publishing::refusal_exchange::DivertedMessage;
 use crate::bridge::from_msmq::publishing::set_aside::UndeliverableMessage;
-use crate::bridge::queues::removals::Gathering;
 use crate::bridge::routes::order_gate::OrderGate;
 use crate::bridge::routes::pace::ConfirmPace;
 use crate::bridge::routes::redaction::about_addresses;
@@ -21,6 +20,7 @@ use crate::bridge::services::fairness;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tap;
+use crate::bridge::tracking::queues::removals::Gathering;
 use crate::config::{FailureDestination, UnroutablePolicy};
 use crate::mqqb::wire::MessageClass;
 use crate::store::{Position, StoreError};

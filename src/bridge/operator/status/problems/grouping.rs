@@ -11,9 +11,9 @@ use super::{Audience, Problem, broker_settings, conflicts, kept, named_routes, r
 use crate::bridge::operator::status::refusals::RECENT;
 use crate::bridge::operator::status::report::QueueStatus;
 use crate::bridge::operator::status::route_health::Obstacle;
-use crate::bridge::queues::outgoing::state::OutgoingState;
 use crate::bridge::services::disk_watch::{DISK_HUNG, HUNG_AFTER};
 use crate::bridge::services::store_fault::store_fault;
+use crate::bridge::tracking::queues::outgoing::state::OutgoingState;
 use crate::mqqb::Moment;
 use crate::store::StoreError;
 use crate::telemetry::text::{counted, span, without_numbers};

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::diagnosis::Diagnosis;
 use super::lifecycle::{Ending, Flow, ProblemTracker, Step};
 use super::*;
-use crate::bridge::queues::outgoing::stall::Stall;
+use crate::bridge::tracking::queues::outgoing::stall::Stall;
 
 /// What a report without problems shows, with these fields replaced.
 fn seen(fields: &Value) -> Observations {

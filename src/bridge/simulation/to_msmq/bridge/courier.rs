@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use rand::RngExt;
 
 use super::{Intake, Io, Write};
-use crate::bridge::acks::settlement::FinalAckAction;
-use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::services::stored::read_packet;
 use crate::bridge::simulation::to_msmq::number;
 use crate::bridge::to_msmq::sending::transmitter::{Action, AfterAck, PollContext, Transmission, Transmitter};
+use crate::bridge::tracking::acks::settlement::FinalAckAction;
+use crate::bridge::tracking::deliveries::tracker::SendOutcome;
 use crate::mqqb::sequence::{Epochs, OutgoingSequence, SequenceNumbering, SequencePosition};
 use crate::mqqb::wire::MessageClass;
 use crate::store::{Position, QueueId};

@@ -7,8 +7,6 @@ use rand::RngExt;
 use super::gatekeeping::RouteGate;
 use super::ledger_link::TakeoverSession;
 use super::{Io, LedgerLink, Refusal, Route, Write};
-use crate::bridge::deliveries::Fingerprinter;
-use crate::bridge::deliveries::tracker::{ChannelOptions, DeliveryTracker};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::simulation::to_msmq::broker::place;
@@ -18,6 +16,8 @@ use crate::bridge::to_msmq::consuming::consumer::{
     Action, CloseReason, Consumer, ConsumerOptions, Event, GateOptions, History, Hold, Prefetch, PreparedMessage,
     SharingAction, TranslationJob, WindowLimits,
 };
+use crate::bridge::tracking::deliveries::Fingerprinter;
+use crate::bridge::tracking::deliveries::tracker::{ChannelOptions, DeliveryTracker};
 use crate::bridge::translate::{TranslationContext, encode, to_msmq};
 use crate::config::{ReturnOptions, ReturnRoute};
 use crate::mqqb::Moment;

@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use rand::RngExt;
 
 use super::Io;
-use crate::bridge::deliveries::Fingerprinter;
-use crate::bridge::deliveries::ledger::{Note, Presence, Role};
 use crate::bridge::simulation::to_msmq::{BASE_PREFETCH, World, number};
 use crate::bridge::to_msmq::consuming::consumer::{
     REPEAT_INTERVAL, Retransmission, Sharing, SharingAction, SharingEvent,
 };
+use crate::bridge::tracking::deliveries::Fingerprinter;
+use crate::bridge::tracking::deliveries::ledger::{Note, Presence, Role};
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId, UserMessage};

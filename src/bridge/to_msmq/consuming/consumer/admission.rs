@@ -9,10 +9,10 @@ use super::sharing::Resend;
 use super::{
     Action, Consumer, Lookahead, MAX_BACKLOG_BYTES, OVERFLOW_TIMEOUT, Sharing, TranslationJob, deduct_waiting, size,
 };
-use crate::bridge::deliveries::DeliveryIdentity;
-use crate::bridge::deliveries::ledger::SentMessage;
-use crate::bridge::deliveries::tracker::{Admission, DeliveryTracker, Evidence};
-use crate::bridge::queues::outgoing::stall::MAX_ACK_DELAY;
+use crate::bridge::tracking::deliveries::DeliveryIdentity;
+use crate::bridge::tracking::deliveries::ledger::SentMessage;
+use crate::bridge::tracking::deliveries::tracker::{Admission, DeliveryTracker, Evidence};
+use crate::bridge::tracking::queues::outgoing::stall::MAX_ACK_DELAY;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
 

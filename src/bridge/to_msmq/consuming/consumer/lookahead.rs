@@ -1,7 +1,7 @@
 //! Decides about deliveries without an id that equal settled ones, by looking at what follows them.
 
-use crate::bridge::deliveries::DeliveryIdentity;
-use crate::bridge::deliveries::tracker::{ChannelId, DeliveryTracker, Evidence};
+use crate::bridge::tracking::deliveries::DeliveryIdentity;
+use crate::bridge::tracking::deliveries::tracker::{ChannelId, DeliveryTracker, Evidence};
 
 /// The candidates at the front of a consumer's backlog.
 #[derive(Debug, Default)]

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::Consumer;
 use super::admission::Inflow;
-use crate::bridge::deliveries::Attempt;
-use crate::bridge::deliveries::tracker::DeliveryTracker;
+use crate::bridge::tracking::deliveries::Attempt;
+use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;
 use crate::mqqb::Moment;
 use crate::store::QueueId;
 use crate::telemetry::wait::Awaited;

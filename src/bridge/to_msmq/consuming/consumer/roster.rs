@@ -12,8 +12,8 @@ use std::time::Duration;
 use connector_api::QueueCounts;
 
 use super::LEDGER_TIMEOUT;
-use crate::bridge::deliveries::ledger::{Ledger, MIN_SETTLED, Presence, Role};
 use crate::bridge::routes::sharing::{BridgeStatus, Conflict};
+use crate::bridge::tracking::deliveries::ledger::{Ledger, MIN_SETTLED, Presence, Role};
 use crate::mqqb::Moment;
 
 const HEARTBEAT: Duration = Duration::from_secs(30);
@@ -229,7 +229,7 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
-    use crate::bridge::deliveries::ledger::{Note, sends};
+    use crate::bridge::tracking::deliveries::ledger::{Note, sends};
 
     /// Returns the second in which a standby claims a queue that always counts one consumer.
     fn claims_at(peer: Role, ready: u32) -> Option<u64> {

@@ -1,4 +1,4 @@
-//! A consumer's part in the [shared ledger](crate::bridge::deliveries::ledger) of its route, for the life of one channel.
+//! A consumer's part in the [shared ledger](crate::bridge::tracking::deliveries::ledger) of its route, for the life of one channel.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use bytes::Bytes;
 
 use super::roster::Roster;
 use super::takeover::Takeover;
-use crate::bridge::deliveries::Source;
-use crate::bridge::deliveries::ledger::{
+use crate::bridge::tracking::deliveries::Source;
+use crate::bridge::tracking::deliveries::ledger::{
     Change, Entry, EntryKind, InvalidEntry, Ledger, ListedMessage, Note, Presence, SentMessage,
 };
-use crate::bridge::deliveries::tracker::{ChannelId, DeliveryTracker, SendOutcome};
-use crate::bridge::queues::outgoing::inbox::Acknowledgment;
+use crate::bridge::tracking::deliveries::tracker::{ChannelId, DeliveryTracker, SendOutcome};
+use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{FinalAckBody, Guid, MessageClass, MessageId, TxSequenceId};

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use connector_api::{Address, Receipt};
 
 use super::*;
-use crate::bridge::deliveries::ledger::Presence;
-use crate::bridge::deliveries::tracker::{SendOutcome, SendPermission};
-use crate::bridge::deliveries::{Attempt, tracker};
+use crate::bridge::tracking::deliveries::ledger::Presence;
+use crate::bridge::tracking::deliveries::tracker::{SendOutcome, SendPermission};
+use crate::bridge::tracking::deliveries::{Attempt, tracker};
 use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::Position;
 

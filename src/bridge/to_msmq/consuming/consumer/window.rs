@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::MAX_BACKLOG_BYTES;
-use crate::bridge::deliveries::tracker::Stall;
+use crate::bridge::tracking::deliveries::tracker::Stall;
 use crate::mqqb::Moment;
 
 /// The window is sized to take this many times as long to send as its acknowledgment takes.

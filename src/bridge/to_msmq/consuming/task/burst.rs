@@ -12,9 +12,9 @@ use tokio::time::Sleep;
 
 use super::ConsumerTask;
 use super::preparation::Packet;
-use crate::bridge::deliveries::tracker::ChannelId;
-use crate::bridge::requests::PendingRequest;
 use crate::bridge::to_msmq::consuming::consumer::PreparedMessage;
+use crate::bridge::tracking::deliveries::tracker::ChannelId;
+use crate::bridge::tracking::requests::PendingRequest;
 use crate::store::{NewDelivery, NewMessage, Position, ProtectedRow, StoreError, Stream};
 
 const MAX_BYTES: usize = 1 << 20;

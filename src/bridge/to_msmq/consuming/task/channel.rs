@@ -17,8 +17,6 @@ use super::preparation::Packet;
 use super::shared_ledger::LedgerLink;
 use super::signing::{Batch, SigningQueue};
 use super::{ConsumerTask, OpenChannel, RouteRun, broker_fault};
-use crate::bridge::deliveries::Attempt;
-use crate::bridge::deliveries::tracker::DeliveryTracker;
 use crate::bridge::routes::sharing::Conflict;
 use crate::bridge::services::fairness;
 use crate::bridge::services::route_state::RouteState;
@@ -26,6 +24,8 @@ use crate::bridge::services::store_fault::hung_disk;
 use crate::bridge::to_msmq::consuming::consumer::{
     Action, CloseReason, Conditions, Consumer, Event, Hold, PreparedMessage, QueueWatch, Rivals, SharingAction,
 };
+use crate::bridge::tracking::deliveries::Attempt;
+use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;
 use crate::mqqb::Moment;
 use crate::net::Stop;
 use crate::telemetry::wait::Awaited;

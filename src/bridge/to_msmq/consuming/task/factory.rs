@@ -7,21 +7,21 @@ use connector_api::Connector;
 use tokio::sync::OnceCell;
 
 use super::ConsumerTask;
-use crate::bridge::acks::received::AckReceiver;
-use crate::bridge::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
-use crate::bridge::ids::rollback::RollbackGuard;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::peers::reachability::Machines;
-use crate::bridge::queues::outgoing::OutgoingQueues;
-use crate::bridge::queues::refused::RefusedQueue;
-use crate::bridge::requests::Requests;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
+use crate::bridge::tracking::acks::received::AckReceiver;
+use crate::bridge::tracking::deliveries::{Deliveries, Fingerprinter};
+use crate::bridge::tracking::ids::rollback::RollbackGuard;
+use crate::bridge::tracking::queues::outgoing::OutgoingQueues;
+use crate::bridge::tracking::queues::refused::RefusedQueue;
+use crate::bridge::tracking::requests::Requests;
 use crate::config::Destination;
 use crate::mqqb::wire::FormatName;
 

@@ -9,17 +9,17 @@ use super::jose::JweHandling;
 use super::request::ReplyError;
 use super::signing::{Frame, SigningTask};
 use super::{ConsumerTask, jose};
-use crate::bridge::deliveries::tracker::EntryNumber;
 use crate::bridge::encryption::protector::ProtectError;
-use crate::bridge::queues::outgoing::queue::OutgoingQueueGuard;
-use crate::bridge::queues::outgoing::{OutgoingQueueError, QueuePurpose};
-use crate::bridge::requests::PendingRequest;
 use crate::bridge::services::guid_ids::GuidId;
 use crate::bridge::services::renumbering::renumber;
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tap;
 use crate::bridge::tap::DeliveryEncryption;
 use crate::bridge::to_msmq::consuming::consumer::{Event, PreparedMessage, TranslationJob};
+use crate::bridge::tracking::deliveries::tracker::EntryNumber;
+use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueueGuard;
+use crate::bridge::tracking::queues::outgoing::{OutgoingQueueError, QueuePurpose};
+use crate::bridge::tracking::requests::PendingRequest;
 use crate::bridge::translate::{
     Invalidation, Translated, TranslationContext, Unsendable, check_mode, for_windows, is_signed, pulled_from,
     returned, why_invalidated, without_copied_response_queue,

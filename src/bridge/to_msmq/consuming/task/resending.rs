@@ -10,15 +10,15 @@ use tokio::task::JoinSet;
 use super::ConsumerTask;
 use super::preparation::{Packet, PreparedPacket};
 use super::shared_ledger::{LedgerLink, MAX_ACKNOWLEDGMENTS};
-use crate::bridge::acks::takeovers::{Interest, Subscription, TakenAck};
 use crate::bridge::peers::addressing::addressed;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::peers::reachability::Machines;
-use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::bridge::services::stored::read_packet;
 use crate::bridge::to_msmq::consuming::consumer::{
     Event, REPEAT_INTERVAL, Retransmission, SharingEvent, TranslationJob,
 };
+use crate::bridge::tracking::acks::takeovers::{Interest, Subscription, TakenAck};
+use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
 use crate::net::{SendRequest, SessionHandle};

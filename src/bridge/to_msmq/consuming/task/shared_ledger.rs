@@ -15,11 +15,11 @@ use tokio::sync::{mpsc, watch};
 use super::preparation::Packet;
 use super::resending::TakeoverSession;
 use super::{ConsumerTask, broker_fault};
-use crate::bridge::acks::takeovers::{Interest, SharedVerdict, Subscription, TakenAck};
-use crate::bridge::deliveries::ledger::{Presence, Tail};
-use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::to_msmq::consuming::consumer::{Event, LEDGER_TIMEOUT, Sharing, SharingAction, SharingEvent};
+use crate::bridge::tracking::acks::takeovers::{Interest, SharedVerdict, Subscription, TakenAck};
+use crate::bridge::tracking::deliveries::ledger::{Presence, Tail};
+use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::wire::{FormatName, MessageId};
 use crate::net::Peer;
 

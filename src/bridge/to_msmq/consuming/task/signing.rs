@@ -106,7 +106,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::bridge::deliveries::tracker::EntryNumber;
+    use crate::bridge::tracking::deliveries::tracker::EntryNumber;
     use crate::mqqb::wire::{Guid, MessageId};
     use crate::store::QueueId;
     use crate::telemetry::Kind;

@@ -2,9 +2,9 @@
 
 use super::Rig;
 use super::new_sequences::restored_after;
-use crate::bridge::deliveries::Source;
 use crate::bridge::to_msmq::consuming::consumer::history::Shortage;
 use crate::bridge::to_msmq::consuming::consumer::*;
+use crate::bridge::tracking::deliveries::Source;
 use crate::store::StoreError;
 
 const PREFETCH: u16 = 12;

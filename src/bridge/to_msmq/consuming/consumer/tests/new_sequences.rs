@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use connector_api::Address;
 
-use crate::bridge::deliveries::ledger::{Change, Entry, EntryKind, Presence, SentMessage};
-use crate::bridge::deliveries::tracker::{self, SendOutcome};
 use crate::bridge::to_msmq::consuming::consumer::*;
+use crate::bridge::tracking::deliveries::ledger::{Change, Entry, EntryKind, Presence, SentMessage};
+use crate::bridge::tracking::deliveries::tracker::{self, SendOutcome};
 use crate::mqqb::wire::{Guid, TxSequenceId};
 use crate::store::DeliveryRecord;
 

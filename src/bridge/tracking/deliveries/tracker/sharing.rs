@@ -1,10 +1,10 @@
-//! Keeps the entries of a route in agreement with its [shared ledger](crate::bridge::deliveries::ledger).
+//! Keeps the entries of a route in agreement with its [shared ledger](crate::bridge::tracking::deliveries::ledger).
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use super::{Action, ChannelId, DeliveryTracker, EntryNumber, RowState, SendOutcome, SendPermission, TrackerEntry};
-use crate::bridge::deliveries::Source;
-use crate::bridge::deliveries::ledger::{Change, Ledger, SentMessage};
+use crate::bridge::tracking::deliveries::Source;
+use crate::bridge::tracking::deliveries::ledger::{Change, Ledger, SentMessage};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
 use crate::store::{DeliveryRecord, QueueId, RowKey};

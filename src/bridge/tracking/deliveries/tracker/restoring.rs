@@ -1,10 +1,10 @@
-//! Rule 7 of the [shared ledger](crate::bridge::deliveries::ledger) for the routes that send to one queue, and so share its
+//! Rule 7 of the [shared ledger](crate::bridge::tracking::deliveries::ledger) for the routes that send to one queue, and so share its
 //! sequences. After a restore, none of them sends a new message until all ledgers show the former sequence as complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::DeliveryTracker;
-use crate::bridge::deliveries::Source;
+use crate::bridge::tracking::deliveries::Source;
 
 #[derive(Debug, Default)]
 pub(super) struct Restoring {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Bound;
 
 use super::{Change, Entry, EntryKind, Note, Presence, Role, SentMessage};
-use crate::bridge::deliveries::tracker::SendOutcome;
+use crate::bridge::tracking::deliveries::tracker::SendOutcome;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, TxSequenceId};
 
 /// The number of records in memory. It exceeds the largest `from.prefetch`.
@@ -265,7 +265,7 @@ pub(super) mod tests {
         MessageId { source: Guid::from_wire([bridge; 16]), ordinal }
     }
 
-    pub(in crate::bridge::deliveries::ledger) fn entry(kind: EntryKind, bridge: u8) -> Entry {
+    pub(in crate::bridge::tracking::deliveries::ledger) fn entry(kind: EntryKind, bridge: u8) -> Entry {
         let (writer, bridge) = (bridge.into(), id(bridge, 0).source);
         Entry { kind, queue: 0, bridge, writer, stamp: 1, changes: Vec::new(), sent: Vec::new() }
     }

@@ -2,7 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::bridge::deliveries::tracker::{EntryNumber, SendOutcome};
+use crate::bridge::tracking::deliveries::tracker::{EntryNumber, SendOutcome};
 use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
 
 const MAGIC: [u8; 4] = *b"mqbl";
@@ -40,7 +40,7 @@ pub(crate) struct SentMessage {
     pub(crate) id: MessageId,
     pub(crate) sequence: TxSequenceId,
     pub(crate) number: u32,
-    /// See [`Source::destination`](crate::bridge::deliveries::Source::destination).
+    /// See [`Source::destination`](crate::bridge::tracking::deliveries::Source::destination).
     pub(crate) destination: u32,
     pub(crate) fingerprint: [u8; 16],
     /// The flags `HAS_ID` and `NOT_UNIQUE` of its delivery record.

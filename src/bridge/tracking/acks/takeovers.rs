@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::settlement::warn_if_negative;
 use crate::bridge::peers::reachability::Machines;
-use crate::bridge::queues::outgoing::inbox::Acknowledgment;
+use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId};
 use crate::net::{Peer, SettlementHandle};
 

@@ -1,8 +1,8 @@
 //! Deliveries from brokers whose messages go to MSMQ. [`DeliveryTracker`] decides; [`Deliveries`] shares it and does its I/O.
 
 mod fingerprint;
-pub(super) mod ledger;
-pub(super) mod tracker;
+pub(crate) mod ledger;
+pub(crate) mod tracker;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -12,7 +12,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, mpsc, watch};
 
-pub(super) use self::fingerprint::{Attempt, DeliveryIdentity, Fingerprinter, Source};
+pub(crate) use self::fingerprint::{Attempt, DeliveryIdentity, Fingerprinter, Source};
 use self::tracker::{Action, ChannelId, DeliveryTracker, SendOutcome};
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::{Account, Balances};

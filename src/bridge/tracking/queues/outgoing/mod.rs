@@ -17,7 +17,6 @@ use tokio::sync::mpsc;
 
 use self::ack_requesters::AckRequesters;
 use self::queue::{OutgoingQueue, OutgoingQueueGuard};
-use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::order_queue::is_order_queue;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::Services;
@@ -25,6 +24,7 @@ use crate::bridge::services::balance::Balances;
 use crate::bridge::services::disk_watch::DiskWatch;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
 use crate::bridge::services::reader_lock::OperatorLockGuard;
+use crate::bridge::tracking::ids::rollback::EpochWatch;
 use crate::config::check_sendable;
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequenceNumbering;

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use connector_api::Receipt;
 
 use super::{ChannelId, DeliveryTracker, EntryNumber, FingerprintIndex, RowState, TrackerEntry, fingerprint_key};
-use crate::bridge::deliveries::{DeliveryIdentity, Source};
+use crate::bridge::tracking::deliveries::{DeliveryIdentity, Source};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::DeliveryRecord;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{Action, ChannelId, DeliveryTracker, EntryNumber, RowState, TrackerEntry};
-use crate::bridge::deliveries::Source;
+use crate::bridge::tracking::deliveries::Source;
 use crate::mqqb::Moment;
 use crate::store::DeliveryRecord;
 

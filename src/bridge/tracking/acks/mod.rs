@@ -1,14 +1,14 @@
 //! Builds the acknowledgments for senders: administration, order and final acknowledgments, and trace reports.
 
-pub(super) mod delayed_acks;
-pub(super) mod delivery_wait;
+pub(crate) mod delayed_acks;
+pub(crate) mod delivery_wait;
 mod direct;
 mod former_term;
-pub(super) mod order_acks;
-pub(super) mod received;
-pub(super) mod settlement;
-pub(super) mod takeovers;
-pub(super) mod trace_report;
+pub(crate) mod order_acks;
+pub(crate) mod received;
+pub(crate) mod settlement;
+pub(crate) mod takeovers;
+pub(crate) mod trace_report;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use msmq::acks;
 
 use self::order_acks::is_direct;
 use self::trace_report::{report, report_queue};
-use crate::bridge::ids::ordinals::MessageIdAllocator;
 use crate::bridge::peers::order_queue::order_queue;
 use crate::bridge::peers::return_addresses::ReturnAddresses;
-use crate::bridge::queues::outgoing::{OutgoingQueues, QueuePurpose};
 use crate::bridge::routes::admission::Admission;
+use crate::bridge::tracking::ids::ordinals::MessageIdAllocator;
+use crate::bridge::tracking::queues::outgoing::{OutgoingQueues, QueuePurpose};
 use crate::mqqb::sequence::IncomingSequence;
 use crate::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, MessageId, UserMessage};
 use crate::net::Clock;
@@ -32,14 +32,14 @@ use crate::store::{NewMessage, QueueId, ReturnAddress};
 /// as the change they report.
 #[derive(Clone, Debug)]
 pub struct Acknowledger {
-    pub(super) admission: Arc<Admission>,
-    pub(super) outgoing: OutgoingQueues,
-    pub(super) ordinals: MessageIdAllocator,
-    pub(super) clock: Clock,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) outgoing: OutgoingQueues,
+    pub(crate) ordinals: MessageIdAllocator,
+    pub(crate) clock: Clock,
     /// Whether to send negative acknowledgments that reveal security information (`SendInsecureNacks`).
-    pub(super) insecure_nacks: bool,
+    pub(crate) insecure_nacks: bool,
     /// Where acknowledgments for transactional messages go.
-    pub(super) return_addresses: ReturnAddresses,
+    pub(crate) return_addresses: ReturnAddresses,
 }
 
 /// Quota in bytes for acknowledgments waiting for one administration queue. The sender chooses that queue, and may name
@@ -102,7 +102,7 @@ impl Acknowledger {
 
     /// Builds the order acknowledgment for `machine`'s sequence up to `last`. `from` is the address of its latest
     /// message.
-    pub(super) fn order_ack(
+    pub(crate) fn order_ack(
         &self,
         machine: Guid,
         computer: Option<Guid>,
@@ -166,7 +166,7 @@ impl Acknowledger {
     }
 
     /// Returns the queue for the administration acknowledgments that `message` requests, if they can be sent.
-    pub(super) fn answers_queue(&self, message: &UserMessage, called: IpAddr) -> Option<QueueId> {
+    pub(crate) fn answers_queue(&self, message: &UserMessage, called: IpAddr) -> Option<QueueId> {
         if message.properties.ack_request == AckRequest::default() {
             return None;
         }

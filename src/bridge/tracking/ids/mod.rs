@@ -1,4 +1,4 @@
 //! Message ids and sequence epochs that are unique across restarts and restores.
 
-pub(super) mod ordinals;
-pub(super) mod rollback;
+pub(crate) mod ordinals;
+pub(crate) mod rollback;

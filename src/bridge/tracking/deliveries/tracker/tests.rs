@@ -1,7 +1,7 @@
 use super::retention::{HISTORY, MAX_WAIT};
 use super::*;
-use crate::bridge::deliveries::DeliveryIdentity;
-use crate::bridge::deliveries::ledger::{Change, Entry as LedgerEntry, EntryKind, Ledger, sends};
+use crate::bridge::tracking::deliveries::DeliveryIdentity;
+use crate::bridge::tracking::deliveries::ledger::{Change, Entry as LedgerEntry, EntryKind, Ledger, sends};
 use crate::mqqb::wire::Guid;
 use crate::store::Position;
 

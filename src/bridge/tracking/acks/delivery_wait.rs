@@ -96,7 +96,7 @@ mod tests {
     use test_support::event_log::EventLog;
 
     use super::*;
-    use crate::bridge::acks::companion;
+    use crate::bridge::tracking::acks::companion;
     use crate::mqqb::wire::{Guid, MessageId, QueueField, UserMessage};
     use crate::store::StoreOptions;
 

@@ -1,8 +1,8 @@
 //! The tracker's interface for the senders of outgoing queues: which rows may be sent, and how each one ended.
 
 use super::{Action, DeliveryTracker, RowState, TrackerEntry};
-use crate::bridge::deliveries::Source;
-use crate::bridge::deliveries::ledger::Change;
+use crate::bridge::tracking::deliveries::Source;
+use crate::bridge::tracking::deliveries::ledger::Change;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
 use crate::store::{DeliveryRecord, Position, QueueId, RowKey};

@@ -68,8 +68,8 @@ impl Tail {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bridge::deliveries::ledger::state::tests::{entry, sends};
-    use crate::bridge::deliveries::ledger::{EntryKind, Presence};
+    use crate::bridge::tracking::deliveries::ledger::state::tests::{entry, sends};
+    use crate::bridge::tracking::deliveries::ledger::{EntryKind, Presence};
 
     /// Returns how many of the entries, which are given newest first, the tail takes.
     fn length(searched: Option<Guid>, entries: impl IntoIterator<Item = Bytes>) -> usize {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::received::AckReceiver;
-use crate::bridge::deliveries::tracker::EntryNumber;
-use crate::bridge::queues::outgoing::inbox::{Acknowledgment, Verdict};
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::stored::read_user_flags;
+use crate::bridge::tracking::deliveries::tracker::EntryNumber;
+use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, Verdict};
 use crate::mqqb::sequence::SequenceNumbering;
 use crate::mqqb::wire::UserHeader;
 use crate::net::Peer;

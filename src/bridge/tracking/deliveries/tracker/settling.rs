@@ -6,7 +6,7 @@
 //! message in doubt when a connection fails, instead of a whole prefetch window.
 
 use super::{Action, Channel, ChannelId, DeliveryTracker, EntryNumber, SendOutcome};
-use crate::bridge::deliveries::ledger::Change;
+use crate::bridge::tracking::deliveries::ledger::Change;
 use crate::mqqb::Moment;
 use crate::store::DeliveryRecord;
 

@@ -13,8 +13,8 @@ use tokio::sync::mpsc;
 
 use super::Acknowledger;
 use crate::bridge::peers::order_queue::is_order_queue;
-use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::stored::read_packet;
+use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
 use crate::mqqb::Moment;
 use crate::net::{SendRequest, SessionHandle};
 use crate::store::{NewMessage, QueueId};

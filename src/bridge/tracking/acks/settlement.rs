@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 use futures_util::future::join_all;
 
 use super::received::AckReceiver;
-use crate::bridge::deliveries::tracker::SendOutcome;
-use crate::bridge::queues::outgoing::inbox::{Acknowledgment, Verdict};
-use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::queue_names::{PREFIX, TRANSACTIONAL_DEAD_LETTERS};
 use crate::bridge::services::stored::{read_id, read_packet, read_user_flags, until_written};
+use crate::bridge::tracking::deliveries::tracker::SendOutcome;
+use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, Verdict};
+use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
 use crate::mqqb::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
 use crate::net::Peer;
 use crate::store::{Position, QueueId, Reason, SetAside, StoreError, TransferItem};
