@@ -1,16 +1,16 @@
 //! Other MSMQ machines: their addresses, and sessions with them.
 
-pub(super) mod addressing;
-pub(super) mod connections;
+pub(crate) mod addressing;
+pub(crate) mod connections;
 #[cfg(test)]
-pub(super) mod fake_dns;
-pub(super) mod locator;
-pub(super) mod moves;
-pub(super) mod network;
-pub(super) mod order_queue;
-pub(super) mod pulled_machines;
-pub(super) mod reachability;
-pub(super) mod return_addresses;
+pub(crate) mod fake_dns;
+pub(crate) mod locator;
+pub(crate) mod moves;
+pub(crate) mod network;
+pub(crate) mod order_queue;
+pub(crate) mod pulled_machines;
+pub(crate) mod reachability;
+pub(crate) mod return_addresses;
 
 #[cfg(test)]
 use self::fake_dns::resolve;
