@@ -7,14 +7,12 @@
 mod encryption;
 mod from_msmq;
 pub(crate) mod operator;
-mod peers;
 mod routes;
 mod runtime;
 mod security_checks;
 mod services;
 #[cfg(test)]
 mod simulation;
-mod tap;
 mod to_msmq;
 mod tracking;
 pub mod translate;

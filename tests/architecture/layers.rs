@@ -22,7 +22,6 @@ const CRATE: &[&[&str]] = &[
 /// The modules of `src/bridge`, lowest layer first.
 const BRIDGE: &[&[&str]] = &[
     &["services"],
-    &["peers", "tap"],
     &["encryption"],
     &["routes"],
     &["translate", "security_checks", "tracking"],

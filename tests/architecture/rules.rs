@@ -99,7 +99,7 @@ const RULES: &[Rule] = &[
                 "src/bridge/from_msmq/publishing/preparation.rs",
                 "src/bridge/to_msmq/consuming/task/preparation.rs",
                 "src/bridge/to_msmq/consuming/task/request.rs",
-                "src/bridge/tap.rs",
+                "src/bridge/services/tap.rs",
             ],
         )
     },

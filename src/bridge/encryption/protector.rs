@@ -4,8 +4,8 @@ use connector_api::{Fault, FaultKind};
 
 use super::decryptor::Interrupted;
 use super::signing::{MessageSigner, PendingSignature};
-use crate::bridge::peers::locator::Locator;
 use crate::bridge::services::cpu_pool::CpuPool;
+use crate::bridge::services::peers::locator::Locator;
 use crate::config::{Destination, Protection, SigningOptions};
 use crate::directory::{Machine, NoKey, Unavailable, remedy_for_unknown_destination};
 use crate::mqqb::wire::{FormatName, Guid, UserMessage};

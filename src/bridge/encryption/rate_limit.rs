@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use lru::LruCache;
 
-use crate::bridge::peers::network::network;
+use crate::bridge::services::peers::network::network;
 use crate::mqqb::Moment;
 
 /// Limits the rate of RSA operations per sender address; beyond it, senders wait in the throttled queue. A normal

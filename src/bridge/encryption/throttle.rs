@@ -6,7 +6,7 @@ use lru::LruCache;
 use tokio::sync::Notify;
 
 use super::rate_limit::{ADDRESSES, TokenBucket, TokenGrant};
-use crate::bridge::peers::network::network;
+use crate::bridge::services::peers::network::network;
 use crate::net::Clock;
 
 /// Limits failed decryptions per sender address. An attacker who can submit altered copies of a body without limit, and

@@ -8,8 +8,8 @@ use connector_api::Address;
 
 use self::endpoints::EndpointTable;
 use self::pulled::PulledQueues;
-use crate::bridge::peers::locator::Locator;
 use crate::bridge::services::live::Reloadable;
+use crate::bridge::services::peers::locator::Locator;
 use crate::config::reply_to::queue_name;
 use crate::config::{AmqpSource, Brokers, Config, Destination, Options, ReturnRoute, Route};
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};

@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use super::backlog::BacklogWarnings;
 use super::supervisor::{RouteSupervisor, Stopping};
-use crate::bridge::peers::locator::Locator;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::replies::{OwnQueues, reply_addresses};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::routes::{DirectoryAccess, RouteServices, RouteTable, RouteTableError, listed_access};
 use crate::bridge::services::live::Reloadable;
+use crate::bridge::services::peers::locator::Locator;
 use crate::config::own_names::OwnNames;
 use crate::config::{Config, Options, Problem, Protection, Route, Severity};
 use crate::directory::Directory;

@@ -10,6 +10,7 @@ pub(super) mod fairness;
 pub(super) mod guid_ids;
 pub(super) mod kept_delivery;
 pub(super) mod live;
+pub(super) mod peers;
 pub(crate) mod pulled;
 pub(super) mod queue_names;
 pub(super) mod reader_lock;
@@ -19,6 +20,7 @@ pub(super) mod route_state;
 pub(super) mod store_fault;
 pub(super) mod stored;
 pub(super) mod stored_packet;
+pub(super) mod tap;
 
 use std::sync::Arc;
 

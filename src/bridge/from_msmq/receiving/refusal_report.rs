@@ -10,7 +10,7 @@ use crate::bridge::services::Services;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::queue_names::DEAD_LETTERS;
-use crate::bridge::tap;
+use crate::bridge::services::tap;
 use crate::mqqb::wire::UserMessage;
 use crate::net::Peer;
 use crate::store::{LetterOutcome, StoreError};

@@ -27,8 +27,6 @@ pub(crate) use self::rehearsal::{Rehearsal, RehearsalFindings, RehearsedMessage}
 pub(crate) use self::stored::StoredNames;
 use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptionRequester, SenderTrustLevel};
 use crate::bridge::encryption::protector::MessageProtector;
-use crate::bridge::peers::locator::Locator;
-use crate::bridge::peers::return_addresses::ReturnAddresses;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::registered::{QueueIdRecords, take_over};
@@ -40,6 +38,8 @@ use crate::bridge::routes::{
 use crate::bridge::security_checks::{NotAdmitted, SecurityChecker, SessionLiveness};
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::services::live::Reloadable;
+use crate::bridge::services::peers::locator::Locator;
+use crate::bridge::services::peers::return_addresses::ReturnAddresses;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored_packet::PulledMessage;
 use crate::bridge::translate::{ForwardedBody, ProcessedBody, add_pulled_headers, address_reply, example_to_amqp};

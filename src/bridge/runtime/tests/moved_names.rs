@@ -6,7 +6,7 @@ use test_support::machine::FakeQueueManager;
 use test_support::wait::until;
 
 use super::*;
-use crate::bridge::peers::fake_dns::{self, Answer};
+use crate::bridge::services::peers::fake_dns::{self, Answer};
 use crate::config::Options;
 use crate::harness::orders_route::ORDERS;
 use crate::harness::pulled_orders::{pulling, windows};

@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use self::sender::OutgoingSender;
-use crate::bridge::peers::connections::Connections;
 use crate::bridge::services::balance::Balances;
+use crate::bridge::services::peers::connections::Connections;
 use crate::bridge::tracking::acks::Acknowledger;
 use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::ids::rollback::EpochWatch;

@@ -12,7 +12,7 @@ use futures_util::future::{join, join_all};
 use tokio::sync::mpsc;
 
 use super::Acknowledger;
-use crate::bridge::peers::order_queue::is_order_queue;
+use crate::bridge::services::peers::order_queue::is_order_queue;
 use crate::bridge::services::stored::read_packet;
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
 use crate::mqqb::Moment;

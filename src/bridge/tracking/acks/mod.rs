@@ -18,9 +18,9 @@ use msmq::acks;
 
 use self::order_acks::is_direct;
 use self::trace_report::{report, report_queue};
-use crate::bridge::peers::order_queue::order_queue;
-use crate::bridge::peers::return_addresses::ReturnAddresses;
 use crate::bridge::routes::admission::Admission;
+use crate::bridge::services::peers::order_queue::order_queue;
+use crate::bridge::services::peers::return_addresses::ReturnAddresses;
 use crate::bridge::tracking::ids::ordinals::MessageIdAllocator;
 use crate::bridge::tracking::queues::outgoing::{OutgoingQueues, QueuePurpose};
 use crate::mqqb::sequence::IncomingSequence;

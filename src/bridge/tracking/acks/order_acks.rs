@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use tokio::sync::Notify;
 
 use super::Acknowledger;
-use crate::bridge::peers::return_addresses::{LatestSessionFlag, ReturnAddresses};
+use crate::bridge::services::peers::return_addresses::{LatestSessionFlag, ReturnAddresses};
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::{IncomingSequence, OrderAckSchedule, SequencePosition};
 use crate::mqqb::wire::{DirectField, Guid, QueueField, UserMessage};

@@ -8,9 +8,9 @@ use tokio::task::JoinSet;
 
 use super::settlement::{ignore, warn_if_negative};
 use super::takeovers::Takeovers;
-use crate::bridge::peers::connections::Connections;
-use crate::bridge::peers::locator::Locator;
 use crate::bridge::services::balance::Balances;
+use crate::bridge::services::peers::connections::Connections;
+use crate::bridge::services::peers::locator::Locator;
 use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::queues::outgoing::OutgoingQueues;
 use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, Verdict};

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
 
 use super::settlement::warn_if_negative;
-use crate::bridge::peers::reachability::Machines;
+use crate::bridge::services::peers::reachability::Machines;
 use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId};
 use crate::net::{Peer, SettlementHandle};

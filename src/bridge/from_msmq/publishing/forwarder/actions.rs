@@ -19,7 +19,7 @@ use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::fairness;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::services::store_fault::store_fault;
-use crate::bridge::tap;
+use crate::bridge::services::tap;
 use crate::bridge::tracking::queues::removals::Gathering;
 use crate::config::{FailureDestination, UnroutablePolicy};
 use crate::mqqb::wire::MessageClass;

@@ -10,9 +10,9 @@ use tokio::task::JoinSet;
 use super::ConsumerTask;
 use super::preparation::{Packet, PreparedPacket};
 use super::shared_ledger::{LedgerLink, MAX_ACKNOWLEDGMENTS};
-use crate::bridge::peers::addressing::addressed;
-use crate::bridge::peers::connections::Connections;
-use crate::bridge::peers::reachability::Machines;
+use crate::bridge::services::peers::addressing::addressed;
+use crate::bridge::services::peers::connections::Connections;
+use crate::bridge::services::peers::reachability::Machines;
 use crate::bridge::services::stored::read_packet;
 use crate::bridge::to_msmq::consuming::consumer::{
     Event, REPEAT_INTERVAL, Retransmission, SharingEvent, TranslationJob,

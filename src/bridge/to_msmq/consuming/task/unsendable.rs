@@ -15,7 +15,7 @@ use crate::bridge::services::discard::DiscardReason;
 use crate::bridge::services::kept_delivery::{KeptDelivery, identity_of};
 use crate::bridge::services::queue_names::{ROUTE_PREFIX, UNSENDABLE};
 use crate::bridge::services::store_fault::store_fault;
-use crate::bridge::tap;
+use crate::bridge::services::tap;
 use crate::bridge::to_msmq::consuming::consumer::{Event, TranslationJob};
 use crate::config::Protection;
 use crate::mqqb::wire::FormatName;

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
 
-use crate::bridge::peers::network::network;
+use crate::bridge::services::peers::network::network;
 use crate::mqqb::wire::FormatName;
 
 /// Remembers which peer last requested acknowledgments to each queue; they may be due long after the message arrived.

@@ -17,11 +17,11 @@ use tokio::sync::mpsc;
 
 use self::ack_requesters::AckRequesters;
 use self::queue::{OutgoingQueue, OutgoingQueueGuard};
-use crate::bridge::peers::order_queue::is_order_queue;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::Balances;
 use crate::bridge::services::disk_watch::DiskWatch;
+use crate::bridge::services::peers::order_queue::is_order_queue;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::bridge::tracking::ids::rollback::EpochWatch;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::OutgoingQueues;
 use super::queue::OutgoingQueue;
 use super::state::OutgoingState;
-use crate::bridge::peers::order_queue::is_order_queue;
+use crate::bridge::services::peers::order_queue::is_order_queue;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::store::{Depth, StoreError};
 

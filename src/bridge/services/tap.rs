@@ -13,7 +13,7 @@ type TapDescription<'a> = (TapEvent, Option<BodyRef<'a>>);
 const JWE: &str = "jwe";
 
 /// Describes a message that is published to the broker. `packet` is the MSMQ packet as received.
-pub(super) fn published<'a>(message: &'a Message, packet: &Bytes, redelivered: bool) -> TapDescription<'a> {
+pub(crate) fn published<'a>(message: &'a Message, packet: &Bytes, redelivered: bool) -> TapDescription<'a> {
     let body = message.body.bytes();
     let encryption_out = match &message.body {
         Body::Sealed { algorithm, .. } => Some(cipher_name(*algorithm)),
@@ -36,19 +36,19 @@ pub(super) fn published<'a>(message: &'a Message, packet: &Bytes, redelivered: b
 }
 
 /// Describes a message that its route cannot publish.
-pub(super) fn set_aside(packet: &Bytes, reason: &str) -> TapDescription<'static> {
+pub(crate) fn set_aside(packet: &Bytes, reason: &str) -> TapDescription<'static> {
     (TapEvent { reason: Some(reason.to_owned()), ..stored("set-aside", packet) }, None)
 }
 
 /// Describes a message from MSMQ that is refused on arrival.
-pub(super) fn refused(id: MessageId, destination: &str, reason: String) -> TapDescription<'static> {
+pub(crate) fn refused(id: MessageId, destination: &str, reason: String) -> TapDescription<'static> {
     let (message_id, queue) = (Some(id.to_string()), Some(destination.to_owned()));
     (TapEvent { outcome: "refused".to_owned(), message_id, queue, reason: Some(reason), ..TapEvent::default() }, None)
 }
 
 /// How a delivery from the broker was encrypted.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum DeliveryEncryption {
+pub(crate) enum DeliveryEncryption {
     Clear,
     /// The route is transparent, so the delivery is encrypted exactly as the resulting MSMQ message is.
     Unchanged,
@@ -58,7 +58,7 @@ pub(super) enum DeliveryEncryption {
 }
 
 /// Describes a delivery that was translated to `message`.
-pub(super) fn taken<'a>(
+pub(crate) fn taken<'a>(
     incoming: &IncomingMessage,
     arrived: DeliveryEncryption,
     message: &'a UserMessage,
@@ -81,7 +81,7 @@ pub(super) fn taken<'a>(
 }
 
 /// Describes a delivery that cannot be translated to an MSMQ message.
-pub(super) fn refused_delivery(incoming: &IncomingMessage, reason: &str) -> TapDescription<'static> {
+pub(crate) fn refused_delivery(incoming: &IncomingMessage, reason: &str) -> TapDescription<'static> {
     (TapEvent { reason: Some(reason.to_owned()), ..delivery("refused", incoming) }, None)
 }
 
