@@ -25,7 +25,7 @@ use self::admission::{BacklogWait, Inflow};
 pub(crate) use self::gate::{Changes, Conditions, Gate, GateOptions, Hold, Inspection, Prefetch, no_acknowledgment};
 pub(crate) use self::history::History;
 use self::lookahead::Lookahead;
-use self::progress::Tally;
+pub(crate) use self::progress::{Observation, Tally};
 pub(crate) use self::queue_watch::QueueWatch;
 pub(crate) use self::retransmission::{REPEAT_INTERVAL, Retransmission};
 pub(crate) use self::rivals::Rivals;
@@ -66,6 +66,19 @@ pub(crate) struct ConsumerOptions {
     pub(crate) drain_timeout: Duration,
     /// Jitter for retries, from 0 to 1.
     pub(crate) jitter: f64,
+}
+
+/// How a channel consumes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Subscription {
+    /// The prefetch without a lack of space.
+    pub(crate) full_prefetch: u16,
+    /// Whether the prefetch is lower than that. The channel then holds its deliveries until they fit.
+    pub(crate) is_lowered: bool,
+    /// The size of the largest message that the route can store.
+    pub(crate) quota: u64,
+    /// The limits and the first value of a prefetch that adapts.
+    pub(crate) window: Option<(WindowLimits, u16)>,
 }
 
 /// A new delivery that has to be translated.
@@ -428,11 +441,15 @@ impl<P> Consumer<P> {
         }
     }
 
-    /// `prefetch` is that without a lack of space. `quota` is the size of the largest message that the route can store.
-    fn on_subscribed(&mut self, prefetch: u16, quota: u64, tracker: &mut DeliveryTracker, now: Moment) {
-        tracker.set_prefetch(self.channel, prefetch);
+    pub(crate) fn on_subscribed(&mut self, subscription: Subscription, tracker: &mut DeliveryTracker, now: Moment) {
+        if subscription.is_lowered {
+            self.options.blocked_timeout = Duration::MAX;
+        }
+        self.window = subscription.window.map(|(limits, prefetch)| Window::new(limits, prefetch, now));
+        tracker.set_prefetch(self.channel, subscription.full_prefetch);
         self.backlog.inflow = Inflow::Since(now);
-        self.tally.on_subscribed(quota);
+        self.tally.quota = Some(subscription.quota);
+        self.tally.expects_redelivery = true;
         if let Some(sharing) = &mut self.sharing {
             sharing.roster.on_subscribed();
         }

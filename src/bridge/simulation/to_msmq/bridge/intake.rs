@@ -194,7 +194,7 @@ impl Intake {
         let Some(mut consumer) = self.consumer.take() else { return };
         if self.channel.is_some_and(|channel| !io.world.broker.seems_open(channel)) {
             let fault = connector_api::Fault::unclassified("cut");
-            self.gate.gate.on_inlet_failed(&fault, std::mem::take(&mut self.is_refused), &consumer, now);
+            self.gate.gate.on_inlet_failed(&fault, std::mem::take(&mut self.is_refused), consumer.tally(), now);
             consumer.handle(Event::ChannelLost(fault), io.tracker, now);
         } else if is_unreachable && !consumer.is_draining() {
             consumer.handle(
@@ -251,7 +251,9 @@ impl Intake {
                 Some(Action::ReportRepeat(_)) => {}
                 Some(Action::ReportHealthy) => self.gate.gate.on_healthy(),
                 Some(Action::Close(reason)) => return self.end(consumer, reason, io),
-                None if self.gate.gate.observe(&mut consumer, io.tracker, now) => {}
+                None if self.gate.gate.observe(&consumer.observation(io.tracker), now) => {
+                    consumer.handle(Event::Reopen, io.tracker, now);
+                }
                 None if io.world.broker.take_answer(self.channel()) => {
                     consumer.handle(Event::RoundTrip, io.tracker, now);
                 }
@@ -318,7 +320,7 @@ impl Intake {
         if self.is_refused {
             world.broker.cut(channel, &mut world.audit);
         }
-        self.gate.gate.on_subscribed(consumer, tracker, world.now);
+        consumer.on_subscribed(self.gate.gate.subscription(), tracker, world.now);
     }
 
     fn end(&mut self, mut consumer: Consumer<Box<UserMessage>>, reason: CloseReason, io: &mut Io<'_>) {
@@ -328,7 +330,7 @@ impl Intake {
             io.world.broker.serve(self.channel(), usize::MAX, &mut io.world.audit);
             io.tracker.on_close_confirmed(consumer.channel(), self.fingerprinter.source());
         }
-        self.gate.gate.on_close(&mut consumer, reason, io.tracker, io.world.now);
+        self.gate.gate.on_close(reason, &consumer.observation(io.tracker), consumer.sharing().as_deref(), io.world.now);
         self.gate.save_changes(io);
         let session = self.link.as_mut().and_then(|link| link.takeover.take()).or(self.unfinished.take());
         self.unfinished = session.filter(|_| self.gate.gate.takeover().is_some());

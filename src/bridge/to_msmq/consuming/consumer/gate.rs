@@ -23,8 +23,7 @@ use std::time::Duration;
 use connector_api::{Fault, FaultKind, QueueCounts};
 
 use super::history::{DELIVERY_LIMIT, History, Shortage};
-use super::window::Window;
-use super::{CloseReason, Consumer, Event, MAX_BACKLOG_BYTES, Sharing, TranslationJob, WindowLimits};
+use super::{CloseReason, MAX_BACKLOG_BYTES, Observation, Sharing, Subscription, Tally, TranslationJob, WindowLimits};
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;
@@ -374,49 +373,34 @@ impl Gate {
 
     /// On a working connection, any delivery would have come before the error. So without one, the broker has refused the
     /// consumer and nothing goes back: the queue may be missing.
-    pub(crate) fn on_inlet_failed<P>(
-        &mut self,
-        fault: &Fault,
-        has_kept_connection: bool,
-        consumer: &Consumer<P>,
-        now: Moment,
-    ) {
-        if has_kept_connection && fault.kind() != FaultKind::Connection && !consumer.has_had_delivery() {
+    pub(crate) fn on_inlet_failed(&mut self, fault: &Fault, has_kept_connection: bool, tally: &Tally, now: Moment) {
+        if has_kept_connection && fault.kind() != FaultKind::Connection && tally.deliveries == 0 {
             self.on_not_consumed(fault.clone(), now);
         }
     }
 
-    pub(crate) fn on_subscribed<P>(&self, consumer: &mut Consumer<P>, tracker: &mut DeliveryTracker, now: Moment) {
-        if let Some((_, prefetch)) = self.taken {
-            let quota = if prefetch.may_grow { self.options.limits.quota } else { 0 };
-            if prefetch.is_lowered {
-                consumer.options.blocked_timeout = Duration::MAX;
-            } else if self.options.adapts_prefetch {
-                consumer.window = Some(Window::new(WindowLimits { quota, ..self.options.limits }, prefetch.count, now));
-            }
-        }
-        consumer.on_subscribed(self.full_prefetch(), self.options.limits.quota, tracker, now);
+    /// Returns how the channel of the last [`Self::take`] consumes.
+    pub(crate) fn subscription(&self) -> Subscription {
+        let limits = self.options.limits;
+        let prefetch = self.taken.map(|(_, prefetch)| prefetch);
+        let window = prefetch.filter(|it| self.options.adapts_prefetch && !it.is_lowered).map(|prefetch| {
+            (WindowLimits { quota: if prefetch.may_grow { limits.quota } else { 0 }, ..limits }, prefetch.count)
+        });
+        let is_lowered = prefetch.is_some_and(|it| it.is_lowered);
+        Subscription { full_prefetch: self.full_prefetch(), quota: limits.quota, is_lowered, window }
     }
 
     pub(crate) const fn on_healthy(&mut self) {
         self.backoff.reset();
     }
 
-    /// Learns from a consumer that has nothing to do. Returns whether that has to be polled again.
-    pub(crate) fn observe<P>(
-        &mut self,
-        consumer: &mut Consumer<P>,
-        tracker: &mut DeliveryTracker,
-        now: Moment,
-    ) -> bool {
+    /// Learns from a consumer that has nothing to do. Returns whether its channel has to make way for one with the full
+    /// prefetch.
+    pub(crate) fn observe(&mut self, observation: &Observation, now: Moment) -> bool {
+        let Observation { tally, has_redeliveries, .. } = *observation;
         // Until the subscription, the history of `take` may not be written yet, and would overwrite a later one.
-        let Some((before, prefetch)) = self.taken.filter(|_| consumer.tally.quota.is_some()) else { return false };
-        self.has_reloaded &= consumer.is_draining();
-        let has_redeliveries = consumer.is_draining() || consumer.may_have_redeliveries(tracker);
-        let tally = &mut consumer.tally;
-        if !has_redeliveries {
-            tally.highest_returns = 0;
-        }
+        let Some((before, prefetch)) = self.taken.filter(|_| tally.quota.is_some()) else { return false };
+        self.has_reloaded &= observation.is_draining;
         // The history knows more while a redelivery with a higher count may still be in transit.
         if tally.deliveries > 0 || !has_redeliveries {
             let is_partial = has_redeliveries && tally.expects_redelivery && tally.deliveries < prefetch.count.into();
@@ -438,34 +422,25 @@ impl Gate {
         }
         let Some(shortage) = &mut self.history.shortage else { return false };
         shortage.largest = shortage.largest.max(tally.largest);
-        if tally.unstored.is_none() && tally.deliveries > 0 && consumer.storing == 0 {
+        if tally.unstored.is_none() && tally.deliveries > 0 && !observation.is_storing {
             shortage.next = 0;
         }
         // Silence does not prove that the returned messages are done, and a new channel could change their order.
         let may_reorder = has_redeliveries || prefetch.is_lowered && tally.expects_redelivery;
-        if may_reorder || consumer.overflow.is_some() || now < self.short_at + MEMORY {
+        if may_reorder || observation.has_overflowed || now < self.short_at + MEMORY {
             return false;
         }
         self.history.shortage = None;
-        if prefetch.is_lowered {
-            consumer.handle(Event::Reopen, tracker, now);
-        }
         prefetch.is_lowered
     }
 
     /// Handles the end of a channel, also of one that has only stood by.
-    pub(crate) fn on_close<P>(
-        &mut self,
-        consumer: &mut Consumer<P>,
-        end: CloseReason,
-        tracker: &mut DeliveryTracker,
-        now: Moment,
-    ) {
+    pub(crate) fn on_close(&mut self, end: CloseReason, last: &Observation, sharing: Option<&Sharing>, now: Moment) {
         let is_planned = matches!(end, CloseReason::Resized(_) | CloseReason::Reopened);
         let delay = if is_planned { Duration::ZERO } else { self.backoff.step(self.options.jitter) };
         self.inspect_at = Some(now + delay);
         self.hold = Some(Hold::Quiet);
-        self.observe(consumer, tracker, now);
+        self.observe(last, now);
         if self.taken.take().is_none() {
             self.stable_since = self.stable_since.map(|_| now);
             return;
@@ -473,8 +448,7 @@ impl Gate {
         self.history.on_return();
         self.may_have_changed = false;
         self.overflows = if end.is_lack_of_space() { self.overflows.saturating_add(1) } else { 0 };
-        self.takeover =
-            consumer.sharing().and_then(|it| it.waiting_takeover()).filter(|_| self.history.has_many_returns());
+        self.takeover = sharing.and_then(Sharing::waiting_takeover).filter(|_| self.history.has_many_returns());
         // Neither says anything about the connection, and after a first lack of space a lower prefetch prevents the next.
         if !is_planned && self.overflows != 1 {
             self.stable_since = Some(now);

@@ -10,30 +10,35 @@ use crate::mqqb::Moment;
 use crate::store::QueueId;
 use crate::telemetry::wait::Awaited;
 
-#[derive(Debug, Default)]
-pub(super) struct Tally {
-    pub(super) deliveries: u64,
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Tally {
+    pub(crate) deliveries: u64,
     /// [`DeliveryTracker::finished`] at the start of the channel.
     pub(super) finished_before: u64,
     /// When the last delivery came.
     pub(super) last_at: Moment,
     /// A broker delivers returned messages first, so more of them can be in transit until another message has come.
-    pub(super) expects_redelivery: bool,
-    pub(super) highest_returns: u32,
+    pub(crate) expects_redelivery: bool,
+    pub(crate) highest_returns: u32,
     /// The size of the largest message since the consumer was idle, unless that exceeds `quota` and so is refused.
-    pub(super) largest: u64,
+    pub(crate) largest: u64,
     /// `None` until the channel consumes.
-    pub(super) quota: Option<u64>,
+    pub(crate) quota: Option<u64>,
     /// The queue and size of the first message that has not fitted, until that is stored.
-    pub(super) unstored: Option<(QueueId, u64)>,
+    pub(crate) unstored: Option<(QueueId, u64)>,
+}
+
+/// What the route's gate learns from a consumer.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub(crate) struct Observation {
+    pub(crate) tally: Tally,
+    pub(crate) has_redeliveries: bool,
+    pub(crate) is_draining: bool,
+    pub(crate) is_storing: bool,
+    pub(crate) has_overflowed: bool,
 }
 
 impl Tally {
-    pub(super) const fn on_subscribed(&mut self, quota: u64) {
-        self.quota = Some(quota);
-        self.expects_redelivery = true;
-    }
-
     pub(super) fn on_delivery(&mut self, bytes: usize, attempt: Attempt, was_idle: bool, now: Moment) {
         self.deliveries += 1;
         self.last_at = now;
@@ -65,8 +70,23 @@ impl<P> Consumer<P> {
         admitted + finished + self.sharing.as_ref().map_or(0, |sharing| sharing.foreign_changes)
     }
 
-    pub(crate) const fn has_had_delivery(&self) -> bool {
-        self.tally.deliveries > 0
+    pub(crate) const fn tally(&self) -> &Tally {
+        &self.tally
+    }
+
+    /// Forgets the returns of redeliveries that are done, and returns its state.
+    pub(crate) fn observation(&mut self, tracker: &DeliveryTracker) -> Observation {
+        let has_redeliveries = self.is_draining() || self.may_have_redeliveries(tracker);
+        if !has_redeliveries {
+            self.tally.highest_returns = 0;
+        }
+        Observation {
+            tally: self.tally,
+            has_redeliveries,
+            is_draining: self.is_draining(),
+            is_storing: self.storing > 0,
+            has_overflowed: self.overflow.is_some(),
+        }
     }
 
     /// Whether it holds no delivery.

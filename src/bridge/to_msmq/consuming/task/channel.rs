@@ -105,7 +105,7 @@ impl<'a> Channel<'a> {
         task.ack_receiver.keep_copies(copies);
         let mut watch = QueueWatch::of_standby(now);
         if inlet.is_some() {
-            task.deliveries.with(|tracker, now| run.gate.on_subscribed(&mut consumer, tracker, now));
+            task.deliveries.with(|tracker, now| consumer.on_subscribed(run.gate.subscription(), tracker, now));
             watch = QueueWatch::new(now);
         }
         let wait = &task.route.counters.wait;
@@ -152,7 +152,8 @@ impl<'a> Channel<'a> {
                     self.consumer.handle(event, tracker, now);
                 }
                 let mut action = self.consumer.poll(tracker, now);
-                if action.is_none() && self.run.gate.observe(&mut self.consumer, tracker, now) {
+                if action.is_none() && self.run.gate.observe(&self.consumer.observation(tracker), now) {
+                    self.consumer.handle(Event::Reopen, tracker, now);
                     action = self.consumer.poll(tracker, now);
                 }
                 if action.is_none() {
@@ -273,7 +274,8 @@ impl<'a> Channel<'a> {
                 self.inlet = Some(inlet);
                 self.watch = QueueWatch::new(task.services.clock.now());
                 self.connection.mark_unchanged();
-                task.deliveries.with(|tracker, now| self.run.gate.on_subscribed(&mut self.consumer, tracker, now));
+                task.deliveries
+                    .with(|tracker, now| self.consumer.on_subscribed(self.run.gate.subscription(), tracker, now));
             }
             Answer::Subscribed(Err(fault)) => {
                 self.run.gate.on_not_consumed(fault.clone(), task.services.clock.now());
@@ -311,8 +313,8 @@ impl<'a> Channel<'a> {
     }
 
     fn on_inlet_failed(&mut self, fault: Fault) -> Event<Packet> {
-        let has_kept_connection = self.has_kept_connection();
-        self.run.gate.on_inlet_failed(&fault, has_kept_connection, &self.consumer, self.task.services.clock.now());
+        let now = self.task.services.clock.now();
+        self.run.gate.on_inlet_failed(&fault, self.has_kept_connection(), self.consumer.tally(), now);
         Event::ChannelLost(fault)
     }
 
@@ -382,7 +384,7 @@ impl<'a> Channel<'a> {
         if !route.needs_queue_alone() || self.consumer.is_draining() {
             return None;
         }
-        let must_reopen = self.run.rivals.on_count(consumers, self.consumer.has_had_delivery(), now);
+        let must_reopen = self.run.rivals.on_count(consumers, self.consumer.tally().deliveries > 0, now);
         self.show_rivals();
         must_reopen.then_some(Event::Reopen)
     }
@@ -451,7 +453,8 @@ impl<'a> Channel<'a> {
             self.run.rivals = Rivals::new(task.services.clock.now() + task.dead_consumer_timeout());
         }
         let has_broker_failed = task.report_end(&end);
-        task.deliveries.with(|tracker, now| self.run.gate.on_close(&mut self.consumer, end, tracker, now));
+        let last = task.deliveries.with(|tracker, _| self.consumer.observation(tracker));
+        self.run.gate.on_close(end, &last, self.consumer.sharing().as_deref(), task.services.clock.now());
         task.save_changes(&mut self.run.gate);
         let session = self.link.as_mut().and_then(|link| link.takeover.take()).or(self.run.takeover.take());
         self.run.takeover = session.filter(|_| self.run.gate.takeover().is_some()).inspect(|it| it.set_paused(true));

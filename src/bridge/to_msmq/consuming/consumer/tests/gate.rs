@@ -47,7 +47,7 @@ fn only_a_refused_consumer_is_no_return() {
         if has_had_delivery {
             rig.deliver(1);
         }
-        gate.on_inlet_failed(&Fault::plain(kind, "closed"), has_kept_connection, &rig.consumer, rig.now);
+        gate.on_inlet_failed(&Fault::plain(kind, "closed"), has_kept_connection, rig.consumer.tally(), rig.now);
         gate.take(None, None, &rig.tracker, rig.now).0.returns - 1
     };
     assert_eq!(returns_after(FaultKind::Other, true, false), 0);
