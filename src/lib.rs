@@ -30,6 +30,7 @@ mod features;
 #[path = "../tests/harness/mod.rs"]
 mod harness;
 pub mod identity;
+mod protected_packet;
 pub mod security;
 pub mod store;
 pub mod telemetry;

@@ -17,7 +17,7 @@ use super::route::{Acknowledge, RouteContext, SecurityMode, check_connector};
 use super::settings::ReturnOptions;
 use super::shared::Shared;
 use super::target::TargetForm;
-use crate::security::{Cipher, RequiredProtection, SignatureForm};
+use crate::security::{Cipher, SignatureForm};
 
 /// A route from a broker queue to queues of other MSMQ machines.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,15 +53,6 @@ pub enum Protection {
         /// The cipher (`encrypt`); `None` for unencrypted messages.
         encrypt: Option<Cipher>,
     },
-}
-
-impl Protection {
-    pub(crate) fn required(self) -> RequiredProtection {
-        match self {
-            Self::Transparent => RequiredProtection::default(),
-            Self::Own { sign, encrypt } => RequiredProtection { signature: sign.is_some(), cipher: encrypt },
-        }
-    }
 }
 
 /// `[from]` of a route from AMQP.

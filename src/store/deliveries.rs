@@ -12,7 +12,7 @@ use super::engine_errors::DatabaseFailure;
 use super::request_queue::Request;
 use super::{NewMessage, Note, Position, QueueId, RequestRecord, Store, StoreError, answer, schema};
 use crate::mqqb::wire::{Guid, MessageId};
-use crate::security::ProtectedPacket;
+use crate::protected_packet::ProtectedPacket;
 
 /// Persistent record of one delivery from a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,9 @@ use crate::source;
 const CRATE: &[&[&str]] = &[
     &["mqqb", "net", "version", "features"],
     &["security"],
-    &["config", "store"],
+    &["config"],
+    &["protected_packet"],
+    &["store"],
     &["telemetry"],
     &["directory"],
     &["identity"],

@@ -45,7 +45,7 @@ const RULES: &[Rule] = &[
     ban("src/bridge/tracking/deliveries/tracker", IO, &[]),
     // Only through `crate::mqqb` and `crate::net`, so that the rules below see every use.
     ban("src", &["msmq::net", "msmq::session"], &["src/lib.rs"]),
-    ban("src/store", &["crate::net", "crate::mqqb::session"], &[]),
+    ban("src/store", &["crate::config", "crate::net", "crate::mqqb::session"], &[]),
     ban("src/config", &["crate::net", "connector_amqp*", "tokio"], &[]),
     ban("src/directory", &["crate::store", "connector_*"], &[]),
     // Only a remote directory needs asynchronous I/O.
@@ -88,6 +88,12 @@ const RULES: &[Rule] = &[
     // Tickets stay in memory.
     ban("crates/kerberos/src", &["ccache*", "mqbridge"], &[]),
     ban("src/store", &["begin_write"], &["src/store/writer.rs"]),
+    // Only these know the routes of a message, whose protection the packet must have.
+    ban(
+        "src",
+        &["ProtectedPacket::new"],
+        &["src/bridge/to_msmq/consuming/task/signing.rs", "src/bridge/operator/queue_admin/planning/outgoing.rs"],
+    ),
     // Only `translate` knows both forms of a message. The stages pass them to it, and `tap` describes them.
     Rule {
         together_with: Some("UserMessage"),

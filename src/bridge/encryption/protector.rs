@@ -10,9 +10,9 @@ use crate::config::{Destination, Protection, SigningOptions};
 use crate::directory::{Machine, NoKey, Unavailable, remedy_for_unknown_destination};
 use crate::mqqb::wire::{FormatName, Guid, UserMessage};
 use crate::net::Clock;
+use crate::protected_packet::MissingProtection;
 use crate::security::{
-    Certificate, Cipher, EncryptError, MissingProtection, PrivateKey, Provider, PublicKey, SendKeyCache,
-    check_encryption,
+    Certificate, Cipher, EncryptError, PrivateKey, Provider, PublicKey, SendKeyCache, check_encryption,
 };
 
 /// The signing key and certificate of this queue manager.

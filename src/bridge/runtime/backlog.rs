@@ -14,7 +14,7 @@ use crate::bridge::services::queue_names::{DEAD_LETTERS, PREFIX, TRANSACTIONAL_D
 use crate::bridge::services::stored::read_packet;
 use crate::config::{Config, Problem, ReturnRoute, Severity};
 use crate::mqqb::wire::{MessageClass, UserMessage};
-use crate::security::RequiredProtection;
+use crate::protected_packet::RequiredProtection;
 use crate::store::{RoutedMessage, Store};
 use crate::telemetry::text::{counted, shell_quoted};
 
@@ -69,9 +69,8 @@ impl BacklogWarnings<'_> {
     fn of_return_route(&self, route: &ReturnRoute, before: &ActiveRoutes) -> Option<Problem> {
         const TEXT: &str =
             "the added protection applies to new and replayed messages, and not to any that already wait";
-        let former =
-            before.return_routes.iter().find(|old| old.config.name == route.name)?.config.protection.required();
-        (former.and(route.protection.required()) != former)
+        let former = &before.return_routes.iter().find(|old| old.config.name == route.name)?.config;
+        (RequiredProtection::of([former, route]) != RequiredProtection::of([former]))
             .then(|| self.warning(&route.name, "security", TEXT.to_owned()))
     }
 
@@ -79,7 +78,7 @@ impl BacklogWarnings<'_> {
     pub(crate) fn of_outgoing_queues(&self) -> Vec<Problem> {
         let routes = &self.config.return_routes;
         let mut warnings = Vec::new();
-        if routes.iter().all(|route| route.protection.required() == RequiredProtection::default()) {
+        if RequiredProtection::of(routes) == RequiredProtection::default() {
             return warnings;
         }
         for (queue, id) in self.store.occupied_queues() {
@@ -95,7 +94,8 @@ impl BacklogWarnings<'_> {
                     None if message.properties.class == MessageClass::NORMAL => &others,
                     None => continue,
                 };
-                let Some(route) = demanding.iter().find(|it| it.protection.required().check(&message).is_err()) else {
+                let Some(route) = demanding.iter().find(|it| RequiredProtection::of([**it]).check(&message).is_err())
+                else {
                     continue;
                 };
                 let remedy = remedy(&message, &queue, &shell_quoted(recorded.as_deref().unwrap_or(UNKNOWN_ROUTE)));

@@ -25,7 +25,7 @@ use crate::bridge::to_msmq::sending::transmitter::IN_DOUBT;
 use crate::bridge::translate::{QueueTime, time_left};
 use crate::config::{Privacy, SecurityMode};
 use crate::mqqb::wire::{BaseHeader, UserMessage};
-use crate::security::ProtectedPacket;
+use crate::protected_packet::ProtectedPacket;
 use crate::store::{Requeue, StoredMessage};
 
 /// A message that an operator wants to put into another queue.

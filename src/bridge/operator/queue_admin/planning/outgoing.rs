@@ -10,12 +10,13 @@ use crate::bridge::operator::queue_admin::QueueAdmin;
 use crate::bridge::operator::queue_admin::move_refusal::MoveRefusal;
 use crate::bridge::operator::queue_admin::naming::is_same_name;
 use crate::bridge::operator::queue_admin::origin::sends_to;
+use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::return_entry::{ReturnEntry, routes_to};
 use crate::bridge::services::stored::deadline;
 use crate::bridge::translate::encode;
-use crate::config::Destination;
+use crate::config::{Destination, ReturnRoute};
 use crate::mqqb::wire::{FormatName, MessageClass, TransactionHeader, UserMessage};
-use crate::security::{ProtectedPacket, RequiredProtection};
+use crate::protected_packet::{ProtectedPacket, RequiredProtection};
 use crate::store::{Change, NewMessage, ProtectedRow, QueueId, Requeue};
 
 impl QueueAdmin {
@@ -31,9 +32,9 @@ impl QueueAdmin {
             message = self.seal(message, route, destination).await?;
         }
         let is_acknowledgment = route.is_none() && message.properties.class != MessageClass::NORMAL;
-        let required =
-            if is_acknowledgment { RequiredProtection::default() } else { self.required(route, destination) };
-        ProtectedPacket::new(encode(&message).map_err(MoveRefusal::other)?, &message, required).map_err(|missing| {
+        let active = self.active_routes.now();
+        let routes = if is_acknowledgment { Vec::new() } else { demanding_routes(&active, route, destination) };
+        ProtectedPacket::new(encode(&message).map_err(MoveRefusal::other)?, &message, routes).map_err(|missing| {
             if message.is_encrypted() { MoveRefusal::Unprotectable(missing) } else { MoveRefusal::Unprotected(missing) }
         })
     }
@@ -57,10 +58,11 @@ impl QueueAdmin {
         destination: &FormatName,
     ) -> Result<UserMessage, MoveRefusal> {
         let protection = route.config.protection;
-        if protection.required() == RequiredProtection::default() {
+        let required = RequiredProtection::of([&route.config]);
+        if required == RequiredProtection::default() {
             return Ok(message);
         }
-        if protection.required().signature {
+        if required.signature {
             // An earlier signature may have another key, sender or version. The new one covers the destination.
             message.security = None;
             if let Some(former) = message.destination().filter(|name| !is_same_name(name, destination)) {
@@ -71,17 +73,6 @@ impl QueueAdmin {
             (message, Some(signature)) => Ok(signature.complete(*message).await?),
             (message, None) => Ok(*message),
         }
-    }
-
-    /// Returns what a message's route demands. Unless that route sends to `destination`, those that do count as well.
-    fn required(&self, route: Option<&Arc<ReturnEntry>>, destination: &FormatName) -> RequiredProtection {
-        let active = self.active_routes.now();
-        let mut others = routes_to(active.return_routes.iter().map(|it| &it.config), &destination.to_string());
-        if let Some(route) = route {
-            others.retain(|other| other.to.queue != Destination::ReplyTo && !sends_to(route, destination));
-        }
-        let demands = others.into_iter().chain(route.map(|it| &it.config)).map(|route| route.protection.required());
-        demands.fold(RequiredProtection::default(), RequiredProtection::and)
     }
 
     /// Starts the time limits of an expired message again. No signature covers the sent time.
@@ -115,4 +106,18 @@ impl QueueAdmin {
         };
         Ok(Requeue { position: stored.position, to, quota, change, route: route.map(str::to_owned) })
     }
+}
+
+/// Returns a message's route. Unless that route sends to `destination`, those that do count as well.
+fn demanding_routes<'a>(
+    active: &'a ActiveRoutes,
+    route: Option<&'a Arc<ReturnEntry>>,
+    destination: &FormatName,
+) -> Vec<&'a ReturnRoute> {
+    let mut routes = routes_to(active.return_routes.iter().map(|it| &it.config), &destination.to_string());
+    if let Some(route) = route {
+        routes.retain(|other| other.to.queue != Destination::ReplyTo && !sends_to(route, destination));
+        routes.push(&route.config);
+    }
+    routes
 }

@@ -124,7 +124,7 @@ impl<'a> Burst<'a> {
         let (mut submitted, mut deliveries) = (Vec::with_capacity(messages.len()), Vec::with_capacity(messages.len()));
         let route = Arc::<str>::from(task.route.config.name.as_str());
         for (mut prepared, record) in messages.into_iter().zip(records) {
-            let Some(record) = record else {
+            let Some((record, frame)) = record.zip(prepared.content.frame.finished()) else {
                 // The receiver is gone only if the whole bridge was dropped.
                 let _ = self.complete.send(Err(Box::new((prepared, StoreError::Interrupted))));
                 continue;
@@ -142,7 +142,7 @@ impl<'a> Burst<'a> {
                 stream: Some(gathered.stream.clone()),
                 ..NewMessage::plain(queue, prepared.content.priority, Bytes::new(), now)
             };
-            let message = ProtectedRow::new(&prepared.content.frame, message);
+            let message = ProtectedRow::new(frame, message);
             let request = prepared.content.request.as_deref_mut().map(PendingRequest::commit);
             deliveries.push(NewDelivery::new(message, Arc::clone(&route), record, request, gathered.is_retry));
             submitted.push(prepared);

@@ -335,7 +335,7 @@ impl<'a> Channel<'a> {
     }
 
     async fn store(&mut self, message: PreparedMessage<Packet>, burst: &Burst<'_>) -> Option<Event<Packet>> {
-        if message.content.signing.is_none() && self.signing.is_empty() {
+        if message.content.frame.finished().is_some() && self.signing.is_empty() {
             self.perform(pin!(burst.add(message)), Some(Awaited::Preparation)).await;
         } else {
             self.signing.push(message);

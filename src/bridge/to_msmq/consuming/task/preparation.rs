@@ -7,7 +7,7 @@ use connector_api::{Fault, FaultKind, IncomingMessage};
 
 use super::jose::JweHandling;
 use super::request::ReplyError;
-use super::signing::{Frame, SigningTask};
+use super::signing::{Frame, FrameState};
 use super::{ConsumerTask, jose};
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::services::guid_ids::GuidId;
@@ -27,7 +27,6 @@ use crate::bridge::translate::{
 use crate::config::machines::split_origin;
 use crate::config::{BodyPolicy, Destination, Protection};
 use crate::mqqb::wire::{DeliveryMode, FormatName, Guid, MessageId, QueuePath, TransactionHeader, UserMessage};
-use crate::security::ProtectedPacket;
 use crate::store::{Change, NewMessage, Position, ProtectedRow, QueueId, Requeue};
 use crate::telemetry::Kind;
 
@@ -36,9 +35,7 @@ pub(super) struct Packet {
     pub(super) id: MessageId,
     pub(super) priority: u8,
     pub(super) kind: Kind,
-    /// Empty until `signing` has ended.
-    pub(super) frame: ProtectedPacket,
-    pub(super) signing: Option<SigningTask>,
+    pub(super) frame: FrameState,
     pub(super) request: Option<Box<PendingRequest>>,
     /// Keeps the queue from being dropped as idle while the packet waits for space.
     pub(super) _in_use: Option<OutgoingQueueGuard>,
@@ -93,9 +90,9 @@ impl ConsumerTask {
                     DeliveryMode::Transactional(_) => Kind::Transactional,
                 };
                 let bytes = packet.size();
-                let (frame, signing) = match packet {
-                    Frame::Final(frame) => (frame, None),
-                    Frame::Unsigned { .. } => (ProtectedPacket::default(), Some(tokio::spawn(packet.finish()))),
+                let frame = match packet {
+                    Frame::Final(frame) => FrameState::Final(frame),
+                    Frame::Unsigned { .. } => FrameState::Signing(tokio::spawn(packet.finish())),
                 };
                 let request = request.ok().flatten().map(Box::new);
                 let content = Packet {
@@ -103,7 +100,6 @@ impl ConsumerTask {
                     priority: message.base.priority(),
                     kind,
                     frame,
-                    signing,
                     request,
                     _in_use: self.outgoing.hold(queue),
                 };
@@ -219,7 +215,7 @@ impl ConsumerTask {
     ) -> Result<(Box<UserMessage>, Frame), ProtectError> {
         let protection = self.route.config.protection;
         let (message, signature) = self.protector.seal(message, destination, protection, self.route.signing()).await?;
-        let packet = Frame::new(&message, signature, protection.required())?;
+        let packet = Frame::new(&message, signature, &self.route)?;
         self.check_size(packet.size())?;
         Ok((message, packet))
     }

@@ -22,7 +22,7 @@ use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
 use crate::net::{SendRequest, SessionHandle};
-use crate::security::ProtectedPacket;
+use crate::protected_packet::ProtectedPacket;
 
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 

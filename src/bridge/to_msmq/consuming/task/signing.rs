@@ -1,6 +1,7 @@
 //! Lets one route sign several messages at once, and passes them on in their order.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use connector_api::Fault;
 use tokio::task::JoinHandle;
@@ -8,10 +9,11 @@ use tokio::task::JoinHandle;
 use super::preparation::{Packet, unsendable};
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::encryption::signing::PendingSignature;
+use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::to_msmq::consuming::consumer::PreparedMessage;
 use crate::bridge::translate::encode;
 use crate::mqqb::wire::UserMessage;
-use crate::security::{ProtectedPacket, RequiredProtection};
+use crate::protected_packet::ProtectedPacket;
 
 /// During a backlog, this many messages are passed on together. One commit for each would cost half a signature.
 const BATCH: usize = 64;
@@ -21,21 +23,21 @@ const CAPACITY: usize = 2 * BATCH;
 /// An encoded message, which may still lack its signature.
 pub(super) enum Frame {
     Final(ProtectedPacket),
-    Unsigned { size: usize, parts: Box<(UserMessage, PendingSignature, RequiredProtection)> },
+    Unsigned { size: usize, parts: Box<(UserMessage, PendingSignature, Arc<ReturnEntry>)> },
 }
 
 impl Frame {
     pub(super) fn new(
         message: &UserMessage,
         signature: Option<PendingSignature>,
-        required: RequiredProtection,
+        route: &Arc<ReturnEntry>,
     ) -> Result<Self, ProtectError> {
         let packet = encode(message).map_err(|why| unsendable(&why))?;
         Ok(match signature {
             Some(signature) => {
-                Self::Unsigned { size: packet.len(), parts: Box::new((message.clone(), signature, required)) }
+                Self::Unsigned { size: packet.len(), parts: Box::new((message.clone(), signature, Arc::clone(route))) }
             }
-            None => Self::Final(ProtectedPacket::new(packet, message, required)?),
+            None => Self::Final(ProtectedPacket::new(packet, message, [&route.config])?),
         })
     }
 
@@ -47,18 +49,27 @@ impl Frame {
     }
 
     pub(super) async fn finish(self) -> Result<ProtectedPacket, ProtectError> {
-        let (message, signature, required) = match self {
+        let (message, signature, route) = match self {
             Self::Final(packet) => return Ok(packet),
             Self::Unsigned { parts, .. } => *parts,
         };
         let message = signature.complete(message).await?;
         let packet = encode(&message).map_err(|why| ProtectError::later(why.to_string()))?;
-        Ok(ProtectedPacket::new(packet, &message, required)?)
+        Ok(ProtectedPacket::new(packet, &message, [&route.config])?)
     }
 }
 
-/// The task that finishes a frame.
-pub(super) type SigningTask = JoinHandle<Result<ProtectedPacket, ProtectError>>;
+/// A frame on its way to the store.
+pub(super) enum FrameState {
+    Signing(JoinHandle<Result<ProtectedPacket, ProtectError>>),
+    Final(ProtectedPacket),
+}
+
+impl FrameState {
+    pub(super) const fn finished(&self) -> Option<&ProtectedPacket> {
+        if let Self::Final(packet) = self { Some(packet) } else { None }
+    }
+}
 
 /// The prepared messages that wait for their signature, or for that of an earlier one.
 #[derive(Default)]
@@ -82,12 +93,11 @@ impl SigningQueue {
         let count = self.0.len().min(BATCH);
         // The last one usually ends last, so this order wakes the route only once.
         for PreparedMessage { content, .. } in self.0.range_mut(..count).rev() {
-            let Some(task) = &mut content.signing else { continue };
+            let FrameState::Signing(task) = &mut content.frame else { continue };
             match task.await.unwrap_or_else(|why| Err(ProtectError::later(why.to_string()))) {
-                Ok(frame) => content.frame = frame,
+                Ok(frame) => content.frame = FrameState::Final(frame),
                 Err(why) => return Batch::Failed(why.into_fault(), self.0.drain(..).collect()),
             }
-            content.signing = None;
         }
         Batch::Signed(self.0.drain(..count).collect())
     }
@@ -107,21 +117,23 @@ mod tests {
 
     use super::*;
     use crate::bridge::tracking::deliveries::tracker::EntryNumber;
-    use crate::mqqb::wire::{Guid, MessageId};
+    use crate::mqqb::wire::{Guid, MessageId, QueueField};
     use crate::store::QueueId;
     use crate::telemetry::Kind;
 
     /// Adds a message, and returns the sender of its frame. Dropping that fails the signature.
     fn push(queue: &mut SigningQueue) -> oneshot::Sender<Bytes> {
         let (sender, frame) = oneshot::channel();
+        let signing = async {
+            let message = UserMessage::new(MessageId::default(), 0, Guid::NULL, QueueField::default());
+            let frame = frame.await.map_err(|_| ProtectError::later("failed"))?;
+            Ok(ProtectedPacket::new(frame, &message, [])?)
+        };
         let content = Packet {
             id: MessageId { source: Guid::NULL, ordinal: 1 },
             priority: 3,
             kind: Kind::Express,
-            frame: ProtectedPacket::default(),
-            signing: Some(tokio::spawn(async {
-                frame.await.map(ProtectedPacket::unchecked).map_err(|_| ProtectError::later("failed"))
-            })),
+            frame: FrameState::Signing(tokio::spawn(signing)),
             request: None,
             _in_use: None,
         };
@@ -138,10 +150,8 @@ mod tests {
         assert!(queue.next().now_or_never().is_none());
         first.send("first".into()).unwrap();
         let Batch::Signed(messages) = queue.next().await else { panic!("a signature has failed") };
-        assert_eq!(
-            messages.iter().map(|message| message.content.frame.bytes()).collect::<Vec<_>>(),
-            ["first", "second"]
-        );
+        let frames: Vec<_> = messages.iter().filter_map(|it| Some(it.content.frame.finished()?.bytes())).collect();
+        assert_eq!(frames, ["first", "second"]);
     }
 
     #[tokio::test]

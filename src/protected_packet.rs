@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 
-use super::Cipher;
+use crate::config::{Protection, ReturnRoute};
 use crate::mqqb::wire::UserMessage;
+use crate::security::Cipher;
 
 /// The least protection that a message must have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,10 +23,15 @@ pub(crate) enum MissingProtection {
 }
 
 impl RequiredProtection {
-    /// Returns the protection that satisfies both.
-    pub(crate) fn and(self, other: Self) -> Self {
-        let cipher = std::cmp::max_by_key(self.cipher, other.cipher, |cipher| strength(*cipher));
-        Self { signature: self.signature || other.signature, cipher }
+    /// Returns the protection that satisfies all of `routes`.
+    pub(crate) fn of<'a>(routes: impl IntoIterator<Item = &'a ReturnRoute>) -> Self {
+        let mut required = Self::default();
+        for route in routes {
+            let Protection::Own { sign, encrypt } = route.protection else { continue };
+            required.signature |= sign.is_some();
+            required.cipher = std::cmp::max_by_key(required.cipher, encrypt, |cipher| strength(*cipher));
+        }
+        required
     }
 
     pub(crate) fn check(self, message: &UserMessage) -> Result<(), MissingProtection> {
@@ -51,24 +57,18 @@ const fn strength(cipher: Option<Cipher>) -> u8 {
     }
 }
 
-/// A packet that has passed [`RequiredProtection::check`]. A route can neither store nor resend any other. The default
-/// is empty.
-#[derive(Clone, Debug, Default)]
+/// A packet with the protection that its routes demand. A route can neither store nor resend any other.
+#[derive(Clone, Debug)]
 pub(crate) struct ProtectedPacket(Bytes);
 
 impl ProtectedPacket {
-    /// `packet` is the encoding of `message`.
-    pub(crate) fn new(
+    /// `packet` is the encoding of `message`. A new message has one route, and a replayed one can have none or several.
+    pub(crate) fn new<'a>(
         packet: Bytes,
         message: &UserMessage,
-        required: RequiredProtection,
+        routes: impl IntoIterator<Item = &'a ReturnRoute>,
     ) -> Result<Self, MissingProtection> {
-        required.check(message).map(|()| Self(packet))
-    }
-
-    #[cfg(test)]
-    pub(crate) fn unchecked(packet: impl Into<Bytes>) -> Self {
-        Self(packet.into())
+        RequiredProtection::of(routes).check(message).map(|()| Self(packet))
     }
 
     pub(crate) const fn bytes(&self) -> &Bytes {
