@@ -92,7 +92,7 @@ const RULES: &[Rule] = &[
     ban(
         "src",
         &["ProtectedPacket::new"],
-        &["src/bridge/to_msmq/consuming/task/signing.rs", "src/bridge/operator/queue_admin/planning/outgoing.rs"],
+        &["src/bridge/to_msmq/consuming/task/frame.rs", "src/bridge/operator/queue_admin/planning/outgoing.rs"],
     ),
     // Only `translate` knows both forms of a message. The stages pass them to it, and `tap` describes them.
     Rule {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use connector_api::QueueDeclaration;
 
+use super::authentication_flags::AuthenticationFlags;
 use super::sharing::SharingState;
 use crate::config::{
     Acknowledge, BodyWriting, Delivery, Destination, Options, PriorityRule, ReplyOptions, ReturnOptions, ReturnRoute,
@@ -95,9 +96,9 @@ impl ReturnEntry {
         self.options.keep_message_id
     }
 
-    /// Returns whether a message that expires on the bridge becomes a dead letter.
-    pub(crate) const fn keeps_expired(&self) -> bool {
-        self.options.keep_expired
+    /// Returns the marks of the route's stored messages: whether one that expires on the bridge becomes a dead letter.
+    pub(crate) const fn marks(&self) -> u8 {
+        if self.options.keep_expired { AuthenticationFlags::KEEP_EXPIRED } else { 0 }
     }
 
     /// `to.translate_addresses`.

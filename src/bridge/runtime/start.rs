@@ -41,7 +41,7 @@ use crate::bridge::services::peers::return_addresses::ReturnAddresses;
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::bridge::services::replay_command::ReplayCommand;
 use crate::bridge::services::route_state::RouteStates;
-use crate::bridge::to_msmq::consuming::task::ConsumerFactory;
+use crate::bridge::to_msmq::consuming::task::{ConsumerFactory, PreparerParts};
 use crate::bridge::to_msmq::sending::{SenderContext, SenderTasks};
 use crate::bridge::tracking::acks::Acknowledger;
 use crate::bridge::tracking::acks::received::AckReceiver;
@@ -117,7 +117,7 @@ impl Bridge {
         let keys = KeySlots { decryptor: route_services.opener.clone(), protector: route_services.sealer.clone() };
         let (active_routes, reconnects) = (Reloadable::<ActiveRoutes>::default(), Reconnects::default());
         let consumers = queues.consumers(&services, &outbound, &keys, own_queues, manager);
-        let internal = queues.admin(&config, consumers.clone(), checker.clone(), active_routes.clone(), stop);
+        let internal = queues.admin(&config, &consumers.parts, checker.clone(), active_routes.clone(), stop);
         let view = Arc::new(BridgeView::new(BridgeViewParts {
             name: manager.name.clone(),
             guid,
@@ -326,21 +326,25 @@ impl QueueLayer {
         own_queues: Reloadable<OwnQueues>,
         manager: &QueueManagerConfig,
     ) -> ConsumerFactory {
-        ConsumerFactory {
+        let parts = PreparerParts {
             services: Arc::clone(services),
             outgoing: self.outgoing.clone(),
             connections: Arc::clone(&outbound.connections),
             protector: keys.protector.clone(),
             decryptor: keys.decryptor.clone(),
-            rollback: self.rollback.clone(),
-            ack_receiver: Arc::clone(&outbound.ack_receiver),
-            name: manager.name.clone(),
-            process: (services.chance)().to_bits(),
+            ordinals: self.rollback.ordinals.clone(),
             deliveries: self.deliveries.clone(),
             requests: self.requests.clone(),
             admission: Arc::clone(&self.acknowledger.admission),
             acks: acks_queue(&manager.name),
             own_queues,
+        };
+        ConsumerFactory {
+            parts: Arc::new(parts),
+            rollback: self.rollback.clone(),
+            ack_receiver: Arc::clone(&outbound.ack_receiver),
+            name: manager.name.clone(),
+            process: (services.chance)().to_bits(),
             unsendable: RefusedQueue::new(&services.store, UNSENDABLE, self.refused_quota),
             shutdown_timeout: manager.shutdown_timeout,
         }
@@ -349,12 +353,12 @@ impl QueueLayer {
     fn admin(
         &self,
         config: &Config,
-        consumers: ConsumerFactory,
+        preparer_parts: &Arc<PreparerParts>,
         checker: SecurityChecker,
         active_routes: Reloadable<ActiveRoutes>,
         stop: &Stop,
     ) -> QueueAdmin {
-        let services = Arc::clone(&consumers.services);
+        let services = Arc::clone(&preparer_parts.services);
         QueueAdmin {
             store: services.store.clone(),
             admission: Arc::clone(&self.acknowledger.admission),
@@ -367,7 +371,7 @@ impl QueueLayer {
             stop: stop.clone(),
             refused_quota: self.refused_quota,
             services,
-            consumers,
+            preparer_parts: Arc::clone(preparer_parts),
             checker,
             active_routes,
         }

@@ -114,7 +114,7 @@ impl RouteSupervisor {
 
     /// Returns the lookup of local MSMQ queues that is used when translating messages from a broker.
     pub(crate) fn own_queues(&self) -> &Reloadable<OwnQueues> {
-        &self.0.dependencies.consumers.own_queues
+        &self.0.dependencies.consumers.parts.own_queues
     }
 
     pub(crate) fn counters(&self) -> &Arc<Counters> {

@@ -38,7 +38,7 @@ use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::bridge::services::stored_packet::{StoredPacket, pulled_id};
-use crate::bridge::to_msmq::consuming::task::ConsumerFactory;
+use crate::bridge::to_msmq::consuming::task::PreparerParts;
 use crate::bridge::tracking::acks::Acknowledger;
 use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::queues::outgoing::OutgoingQueues;
@@ -78,7 +78,7 @@ pub struct QueueAdmin {
     pub(crate) refused_quota: u64,
     pub(crate) services: Arc<Services>,
     pub(crate) checker: SecurityChecker,
-    pub(crate) consumers: ConsumerFactory,
+    pub(crate) preparer_parts: Arc<PreparerParts>,
     pub(crate) active_routes: Reloadable<ActiveRoutes>,
     pub(crate) clock: Clock,
     pub(crate) cpu_pool: CpuPool,

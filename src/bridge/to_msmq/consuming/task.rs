@@ -3,10 +3,11 @@
 mod burst;
 mod channel;
 mod factory;
+mod frame;
 mod inspection;
 mod jose;
-mod journal;
 mod preparation;
+mod replay;
 mod request;
 mod resending;
 mod shared_ledger;
@@ -14,28 +15,27 @@ mod signing;
 mod unsendable;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use connector_api::{Connector, Fault, FaultKind, Inlet, Status};
-use tokio::sync::{OnceCell, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use self::burst::StoreCompletion;
 pub(crate) use self::factory::ConsumerFactory;
-use self::preparation::Packet;
+pub(crate) use self::preparation::{Preparer, PreparerParts};
 use self::resending::TakeoverSession;
-use self::shared_ledger::LedgerLink;
-use super::consumer::{CloseReason, ConsumerOptions, Event, Gate, Hold, Rivals, Sharing, no_acknowledgment};
-use crate::bridge::encryption::decryptor::BodyDecryptor;
-use crate::bridge::encryption::protector::MessageProtector;
-use crate::bridge::routes::admission::Admission;
-use crate::bridge::routes::authentication_flags::AuthenticationFlags;
-use crate::bridge::routes::replies::OwnQueues;
+use self::shared_ledger::{LedgerClient, LedgerLink};
+use self::signing::Packet;
+use self::unsendable::UnsendableDeliveries;
+use super::consumer::{
+    CloseReason, ConsumerOptions, Event, Gate, Hold, PreparedMessage, Rivals, Sharing, TranslationJob,
+    no_acknowledgment,
+};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::routes::sharing::SharingView;
 use crate::bridge::services::Services;
-use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::peers::connections::Connections;
 use crate::bridge::services::peers::reachability::Machines;
 use crate::bridge::services::route_state::RouteState;
@@ -43,13 +43,10 @@ use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tracking::acks::received::AckReceiver;
 use crate::bridge::tracking::deliveries::tracker::ChannelOptions;
 use crate::bridge::tracking::deliveries::{Deliveries, Fingerprinter};
-use crate::bridge::tracking::ids::rollback::RollbackGuard;
 use crate::bridge::tracking::queues::outgoing::OutgoingQueues;
 use crate::bridge::tracking::queues::outgoing::stall::MAX_ACK_DELAY;
-use crate::bridge::tracking::queues::refused::RefusedQueue;
-use crate::bridge::tracking::requests::Requests;
 use crate::config::{Acknowledge, Destination};
-use crate::mqqb::wire::{FormatName, Guid};
+use crate::mqqb::wire::FormatName;
 use crate::net::Stop;
 use crate::store::{QueueId, StoreError};
 use crate::telemetry::wait::{Awaited, STALL_THRESHOLD};
@@ -64,27 +61,17 @@ pub(crate) struct ConsumerTask {
     fingerprinter: Fingerprinter,
     connector: Arc<dyn Connector>,
     services: Arc<Services>,
+    deliveries: Deliveries,
     outgoing: OutgoingQueues,
     connections: Arc<Connections>,
-    protector: MessageProtector,
-    decryptor: BodyDecryptor,
-    rollback: RollbackGuard,
+    machines: Machines,
     ack_receiver: Arc<AckReceiver>,
-    bridge_name: String,
-    process: u64,
-    deliveries: Deliveries,
-    requests: Requests,
-    admission: Arc<Admission>,
-    acks: FormatName,
-    own_queues: Reloadable<OwnQueues>,
+    preparer: Preparer,
+    unsendable: UnsendableDeliveries,
+    ledger: Option<Arc<LedgerClient>>,
     shutdown_timeout: Duration,
-    /// The destination's queue manager GUID, used until the outgoing queue has had a session.
-    first_machine: OnceCell<Option<Guid>>,
-    has_dropped_correlation_id: AtomicBool,
-    unsendable: RefusedQueue,
     /// The number of the outgoing queue that the last message went to; 0 before the first.
     last_queue: AtomicU32,
-    machines: Machines,
 }
 
 /// What a channel begins with. A route with a shared ledger opens its inlet when it is its turn.
@@ -144,9 +131,9 @@ impl ConsumerTask {
             clock.sleep_until(run.gate.deadline().unwrap_or_default()).await;
             if let Some(destination) = self.required_destination() {
                 self.connections.wait_until_reachable(destination, |fault| self.fail(fault)).await;
-                if let Some(name) = self.route.ledger() {
+                if let Some(ledger) = &self.ledger {
                     disk.until(false).await;
-                    let shared = self.ask_broker(has_broker_failed, self.open_ledger(name, destination)).await;
+                    let shared = self.ask_broker(has_broker_failed, ledger.open(destination)).await;
                     return OpenChannel::Shared(Box::new(shared));
                 }
             }
@@ -170,6 +157,32 @@ impl ConsumerTask {
                 }
             }
         }
+    }
+
+    /// Answers [`Action::Prepare`](super::consumer::Action::Prepare).
+    async fn prepare(&self, job: Box<TranslationJob>) -> Event<Packet> {
+        let fault = match self.preparer.prepare(&job.message, job.number).await {
+            Ok((prepared, queue)) => {
+                self.preparer.report(&job.message, &prepared, job.may_be_duplicate);
+                let bytes = prepared.packet.size();
+                let content = Packet::new(prepared, self.outgoing.hold(queue));
+                return Event::Prepared(PreparedMessage { number: job.number, queue, bytes, content });
+            }
+            Err(why) if why.is_waited_for(&self.route.config.to.queue) => return self.defer(job, why.into_fault()),
+            Err(why) => why.into_fault(),
+        };
+        // Boxed, so that its size does not add to the future of every other message.
+        match Box::pin(self.unsendable.refuse(&job.message, &fault)).await {
+            Ok(()) => Event::Invalid(job.number, fault.reveal().reason.clone()),
+            Err(why) => self.defer(job, why),
+        }
+    }
+
+    /// Leaves a delivery open, to be prepared again.
+    fn defer(&self, job: Box<TranslationJob>, fault: Fault) -> Event<Packet> {
+        self.route.counters.held();
+        self.fail(fault);
+        Event::Deferred(job)
     }
 
     /// Reports why a channel has ended. Returns whether the broker is the cause.
@@ -252,10 +265,6 @@ impl ConsumerTask {
     /// Returns how long a consumer can keep its messages after its connection or its node has failed.
     fn dead_consumer_timeout(&self) -> Duration {
         self.connector.dead_connection_timeout().unwrap_or_default().max(DISCONNECTED_TIMEOUT) + CLEANUP_TIME
-    }
-
-    fn marks(&self) -> u8 {
-        if self.route.keeps_expired() { AuthenticationFlags::KEEP_EXPIRED } else { 0 }
     }
 
     /// Records for its balance that the route uses an outgoing queue.

@@ -69,7 +69,7 @@ impl QueueAdmin {
                 readdress(&mut message, &former, destination).map_err(MoveRefusal::Other)?;
             }
         }
-        match self.consumers.protector.seal(Box::new(message), destination, protection, route.signing()).await? {
+        match self.preparer_parts.protector.seal(Box::new(message), destination, protection, route.signing()).await? {
             (message, Some(signature)) => Ok(signature.complete(*message).await?),
             (message, None) => Ok(*message),
         }

@@ -13,7 +13,7 @@ use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::queue_names::{PREFIX, SYSTEM_JOURNAL};
 use crate::bridge::services::stored_packet::StoredPacket;
-use crate::bridge::to_msmq::consuming::task::ConsumerTask;
+use crate::bridge::to_msmq::consuming::task::Preparer;
 use crate::bridge::tracking::queues::outgoing::QueuePurpose;
 use crate::bridge::translate::JournalCopy;
 use crate::config::Delivery;
@@ -93,9 +93,9 @@ impl QueueAdmin {
             let KeptDelivery { connector, queue, .. } = &kept;
             MoveRefusal::Other(format!("no route consumes the queue {queue} of connector {connector}, or several do"))
         })?;
-        let task = self.task_of(&route)?;
+        let preparer = Preparer::new(&route, &self.preparer_parts);
         let (destination, item) =
-            Box::pin(task.replayed(kept, candidate.stored.position, candidate.selector.dry_run)).await?;
+            Box::pin(preparer.replayed(kept, candidate.stored.position, candidate.selector.dry_run)).await?;
         Ok(Plan { to: format!("{PREFIX}{destination}"), item })
     }
 
@@ -121,16 +121,10 @@ impl QueueAdmin {
             _ => return Err(MoveRefusal::NotDecrypted { queue: journal.whole().to_owned() }),
         };
         let copy = JournalCopy { packet, plaintext, time_left };
-        let task = self.task_of(sender)?;
+        let preparer = Preparer::new(sender, &self.preparer_parts);
         let (destination, item) =
-            Box::pin(task.send_copy(copy, candidate.stored.position, candidate.selector.dry_run)).await?;
+            Box::pin(preparer.send_copy(copy, candidate.stored.position, candidate.selector.dry_run)).await?;
         Ok(Plan { to: format!("{PREFIX}{destination}"), item })
-    }
-
-    fn task_of(&self, route: &Arc<ReturnEntry>) -> Result<ConsumerTask, MoveRefusal> {
-        let connector = self.active_routes.now().connectors.get(&route.config.from.connector).cloned();
-        let connector = connector.ok_or_else(|| MoveRefusal::other("a reload has removed its route"))?;
-        Ok(self.consumers.task(route, connector))
     }
 }
 

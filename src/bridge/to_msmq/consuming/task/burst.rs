@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::Sleep;
 
 use super::ConsumerTask;
-use super::preparation::Packet;
+use super::signing::Packet;
 use crate::bridge::to_msmq::consuming::consumer::PreparedMessage;
 use crate::bridge::tracking::deliveries::tracker::ChannelId;
 use crate::bridge::tracking::requests::PendingRequest;
@@ -119,7 +119,7 @@ impl<'a> Burst<'a> {
                 .map(|message| tracker.on_storing(message.number, message.queue, message.content.id))
                 .collect()
         });
-        let marks = task.marks();
+        let marks = task.route.marks();
         let (now, mut last_queue) = (task.services.clock.unix_now(), None);
         let (mut submitted, mut deliveries) = (Vec::with_capacity(messages.len()), Vec::with_capacity(messages.len()));
         let route = Arc::<str>::from(task.route.config.name.as_str());

@@ -13,9 +13,8 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
 
 use super::burst::{Burst, StoreCompletion};
-use super::preparation::Packet;
-use super::shared_ledger::LedgerLink;
-use super::signing::{Batch, SigningQueue};
+use super::shared_ledger::{LedgerClient, LedgerLink};
+use super::signing::{Batch, Packet, SigningQueue};
 use super::{ConsumerTask, OpenChannel, RouteRun, broker_fault};
 use crate::bridge::routes::sharing::Conflict;
 use crate::bridge::services::fairness;
@@ -172,7 +171,7 @@ impl<'a> Channel<'a> {
                 }
                 Some(Action::Resend(job, id, position)) => {
                     let Some(mut link) = self.link.take() else { continue };
-                    let resending = task.resend(&mut link, job, id, position);
+                    let resending = link.resend(&task.preparer, job, id, position);
                     event = self.perform(Box::pin(resending).as_mut(), Some(Awaited::Takeover)).await.err();
                     self.link = Some(link);
                 }
@@ -404,17 +403,17 @@ impl<'a> Channel<'a> {
             return;
         }
         let Some(mut link) = self.link.take() else { return };
-        if self.consumer.sharing().zip(task.rollback.committed_stamp()).is_some_and(|(it, stamp)| it.must_leave(stamp))
-        {
-            task.rollback.begin_epoch();
+        let LedgerClient { name, rollback, .. } = &*link.client;
+        if self.consumer.sharing().zip(rollback.committed_stamp()).is_some_and(|(it, stamp)| it.must_leave(stamp)) {
+            rollback.begin_epoch();
         }
         if let (SharingAction::Verify(entry), Some(inlet)) = (&action, &self.inlet) {
-            inlet.append(&link.name, entry.clone());
+            inlet.append(name, entry.clone());
         }
         // What a timer causes must not restart the time for which the route has been waiting.
         let is_periodic = matches!(action, SharingAction::Announce(_));
         let awaited = (!is_periodic).then_some(Awaited::Ledger);
-        self.perform(Box::pin(task.share(&mut link, action)).as_mut(), awaited).await;
+        self.perform(Box::pin(link.perform(action)).as_mut(), awaited).await;
         self.link = Some(link);
     }
 

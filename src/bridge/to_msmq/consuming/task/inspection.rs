@@ -6,7 +6,6 @@ use connector_api::{Fault, Inlet, InletOptions, QueueCounts};
 
 use super::resending::TakeoverSession;
 use super::{ConsumerTask, RouteRun};
-use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::store_fault::{hung_disk, store_fault};
@@ -159,13 +158,12 @@ impl ConsumerTask {
     }
 
     async fn check(&self, Inspection { needs_keys, job, .. }: &Inspection) -> Result<(), Fault> {
-        let config = &self.route.config;
         if self.services.store.has_failed_write() {
             // Only a write shows whether the disk works again.
             self.services.store.take_ordinals(1).await.map_err(|error| store_fault(&error))?;
         }
         if *needs_keys {
-            self.protector.check(&config.to.queue, config.protection).await.map_err(ProtectError::into_fault)?;
+            self.preparer.check_keys().await?;
         }
         match job {
             Some(job) => Box::pin(self.why_deferred(job)).await.map_or(Ok(()), Err),
@@ -174,9 +172,9 @@ impl ConsumerTask {
     }
 
     async fn why_deferred(&self, job: &TranslationJob) -> Option<Fault> {
-        match self.translate_for_queue(job).await.err()? {
+        match self.preparer.prepare(&job.message, job.number).await.err()? {
             why if why.is_waited_for(&self.route.config.to.queue) => Some(why.into_fault()),
-            _ => self.why_not_kept(&job.message),
+            _ => self.unsendable.why_not_kept(&job.message),
         }
     }
 

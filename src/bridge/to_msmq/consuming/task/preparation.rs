@@ -1,114 +1,116 @@
 //! Turns a delivery into the packet that is stored and sent: converts, translates, signs and encrypts it.
 
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use connector_api::{Fault, FaultKind, IncomingMessage};
+use tokio::sync::OnceCell;
 
-use super::jose::JweHandling;
+use super::frame::Frame;
+use super::jose::{self, JweHandling};
 use super::request::ReplyError;
-use super::signing::{Frame, FrameState};
-use super::{ConsumerTask, jose};
-use crate::bridge::encryption::protector::ProtectError;
+use crate::bridge::encryption::decryptor::BodyDecryptor;
+use crate::bridge::encryption::protector::{MessageProtector, ProtectError};
+use crate::bridge::routes::admission::Admission;
+use crate::bridge::routes::replies::OwnQueues;
+use crate::bridge::routes::return_entry::ReturnEntry;
+use crate::bridge::services::Services;
 use crate::bridge::services::guid_ids::GuidId;
+use crate::bridge::services::live::Reloadable;
+use crate::bridge::services::peers::connections::Connections;
 use crate::bridge::services::renumbering::renumber;
 use crate::bridge::services::store_fault::store_fault;
-use crate::bridge::services::tap;
-use crate::bridge::services::tap::DeliveryEncryption;
-use crate::bridge::to_msmq::consuming::consumer::{Event, PreparedMessage, TranslationJob};
+use crate::bridge::services::tap::{self, DeliveryEncryption};
+use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::deliveries::tracker::EntryNumber;
-use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueueGuard;
-use crate::bridge::tracking::queues::outgoing::{OutgoingQueueError, QueuePurpose};
-use crate::bridge::tracking::requests::PendingRequest;
+use crate::bridge::tracking::ids::ordinals::MessageIdAllocator;
+use crate::bridge::tracking::queues::outgoing::{OutgoingQueueError, OutgoingQueues, QueuePurpose};
+use crate::bridge::tracking::requests::{PendingRequest, Requests};
 use crate::bridge::translate::{
     Invalidation, Translated, TranslationContext, Unsendable, check_mode, for_windows, is_signed, pulled_from,
     returned, why_invalidated, without_copied_response_queue,
 };
 use crate::config::machines::split_origin;
 use crate::config::{BodyPolicy, Destination, Protection};
-use crate::mqqb::wire::{DeliveryMode, FormatName, Guid, MessageId, QueuePath, TransactionHeader, UserMessage};
-use crate::store::{Change, NewMessage, Position, ProtectedRow, QueueId, Requeue};
-use crate::telemetry::Kind;
-
-/// An encoded message for an outgoing queue.
-pub(super) struct Packet {
-    pub(super) id: MessageId,
-    pub(super) priority: u8,
-    pub(super) kind: Kind,
-    pub(super) frame: FrameState,
-    pub(super) request: Option<Box<PendingRequest>>,
-    /// Keeps the queue from being dropped as idle while the packet waits for space.
-    pub(super) _in_use: Option<OutgoingQueueGuard>,
-}
+use crate::mqqb::wire::{FormatName, Guid, MessageId, QueuePath, TransactionHeader, UserMessage};
+use crate::store::QueueId;
 
 /// A delivery translated to an MSMQ message, with its encoded packet.
-pub(super) struct PreparedPacket {
+pub(crate) struct PreparedPacket {
     /// Boxed, because it is large and passes through several futures.
-    pub(super) message: Box<UserMessage>,
-    pub(super) packet: Frame,
-    pub(super) destination: FormatName,
+    pub(crate) message: Box<UserMessage>,
+    pub(crate) packet: Frame,
+    pub(crate) destination: FormatName,
     /// Why the body could not be converted to the format that the route requests.
     unwritten: Option<String>,
     jwe: JweHandling,
-    pub(super) request: Result<Option<PendingRequest>, ReplyError>,
+    pub(crate) request: Result<Option<PendingRequest>, ReplyError>,
 }
 
-impl ConsumerTask {
-    pub(super) async fn prepare(&self, job: Box<TranslationJob>) -> Event<Packet> {
-        let (config, incoming) = (&self.route.config, &job.message);
-        match self.translate_for_queue(&job).await {
-            Ok((prepared, queue)) => {
-                self.warn_of_unreadable(incoming, &prepared);
-                let PreparedPacket { message, packet, destination, unwritten, jwe, request } = prepared;
-                self.warn_of_lost_correlation(incoming, &message, request.as_ref().err());
-                if let Some(reason) = unwritten {
-                    self.route.counters.unread_body();
-                    tracing::warn!(
-                        event = "body_unwritten", route = %config.name, message_id = %message.id(),
-                        foreign_id = incoming.message_id.as_deref(), reason = %reason,
-                        "cannot convert a body for Windows; it is sent unchanged"
-                    );
-                }
-                if job.may_be_duplicate {
-                    self.route.counters.possible_duplicate();
-                    tracing::warn!(
-                        event = "possible_duplicate", route = %config.name, queue = %destination, message_id = %message.id(),
-                        foreign_id = incoming.message_id.as_deref(),
-                        "nothing shows whether a delivery repeats an earlier one, so it is sent and may arrive twice"
-                    );
-                }
-                tracing::debug!(
-                    event = "message_taken", route = %config.name, queue = %destination, message_id = %message.id(),
-                    foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
-                    "received a message from the broker"
-                );
-                let describe = || tap::taken(incoming, self.arrived(incoming, jwe == JweHandling::Decrypted), &message);
-                self.services.counters.taps.offer(&config.name, describe);
-                let kind = match message.delivery {
-                    DeliveryMode::Express => Kind::Express,
-                    DeliveryMode::Recoverable => Kind::Recoverable,
-                    DeliveryMode::Transactional(_) => Kind::Transactional,
-                };
-                let bytes = packet.size();
-                let frame = match packet {
-                    Frame::Final(frame) => FrameState::Final(frame),
-                    Frame::Unsigned { .. } => FrameState::Signing(tokio::spawn(packet.finish())),
-                };
-                let request = request.ok().flatten().map(Box::new);
-                let content = Packet {
-                    id: message.id(),
-                    priority: message.base.priority(),
-                    kind,
-                    frame,
-                    request,
-                    _in_use: self.outgoing.hold(queue),
-                };
-                Event::Prepared(PreparedMessage { number: job.number, queue, bytes, content })
-            }
-            Err(why) if why.is_waited_for(&config.to.queue) => self.defer(job, why.into_fault()),
-            // Boxed, so that its size does not add to the future of every other message.
-            Err(why) => Box::pin(self.refuse(job, why.into_fault())).await,
+/// What the preparers of all routes use.
+pub(crate) struct PreparerParts {
+    pub(crate) services: Arc<Services>,
+    pub(crate) outgoing: OutgoingQueues,
+    pub(crate) connections: Arc<Connections>,
+    pub(crate) protector: MessageProtector,
+    pub(crate) decryptor: BodyDecryptor,
+    pub(crate) ordinals: MessageIdAllocator,
+    pub(crate) deliveries: Deliveries,
+    pub(crate) requests: Requests,
+    pub(crate) admission: Arc<Admission>,
+    /// The queue that receives acknowledgments for messages sent by this bridge.
+    pub(crate) acks: FormatName,
+    pub(crate) own_queues: Reloadable<OwnQueues>,
+}
+
+/// Prepares the messages of one route, for its consumer or for a queue command.
+pub(crate) struct Preparer {
+    pub(super) route: Arc<ReturnEntry>,
+    pub(super) parts: Arc<PreparerParts>,
+    /// The destination's queue manager GUID, used until the outgoing queue has had a session.
+    first_machine: OnceCell<Option<Guid>>,
+    pub(super) has_dropped_correlation_id: AtomicBool,
+}
+
+impl Preparer {
+    pub(crate) fn new(route: &Arc<ReturnEntry>, parts: &Arc<PreparerParts>) -> Self {
+        Self {
+            route: Arc::clone(route),
+            parts: Arc::clone(parts),
+            first_machine: OnceCell::new(),
+            has_dropped_correlation_id: false.into(),
         }
+    }
+
+    /// Logs and counts a delivery that the route will store.
+    pub(crate) fn report(&self, incoming: &IncomingMessage, prepared: &PreparedPacket, may_be_duplicate: bool) {
+        let config = &self.route.config;
+        self.warn_of_unreadable(incoming, prepared);
+        let PreparedPacket { message, destination, unwritten, jwe, request, .. } = prepared;
+        self.warn_of_lost_correlation(incoming, message, request.as_ref().err());
+        if let Some(reason) = unwritten {
+            self.route.counters.unread_body();
+            tracing::warn!(
+                event = "body_unwritten", route = %config.name, message_id = %message.id(),
+                foreign_id = incoming.message_id.as_deref(), reason = %reason,
+                "cannot convert a body for Windows; it is sent unchanged"
+            );
+        }
+        if may_be_duplicate {
+            self.route.counters.possible_duplicate();
+            tracing::warn!(
+                event = "possible_duplicate", route = %config.name, queue = %destination, message_id = %message.id(),
+                foreign_id = incoming.message_id.as_deref(),
+                "nothing shows whether a delivery repeats an earlier one, so it is sent and may arrive twice"
+            );
+        }
+        tracing::debug!(
+            event = "message_taken", route = %config.name, queue = %destination, message_id = %message.id(),
+            foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
+            "received a message from the broker"
+        );
+        let describe = || tap::taken(incoming, self.arrived(incoming, *jwe == JweHandling::Decrypted), message);
+        self.parts.services.counters.taps.offer(&config.name, describe);
     }
 
     /// Warns if the receiver may be unable to decrypt or verify the message.
@@ -144,45 +146,31 @@ impl ConsumerTask {
         }
     }
 
-    /// Leaves a delivery open, to be prepared again.
-    pub(super) fn defer<P>(&self, job: Box<TranslationJob>, fault: Fault) -> Event<P> {
-        self.route.counters.held();
-        self.fail(fault);
-        Event::Deferred(job)
-    }
-
-    pub(super) async fn translate_for_queue(
+    /// Prepares the delivery that the tracker knows as `number`, and returns its outgoing queue too.
+    pub(crate) async fn prepare(
         &self,
-        job: &TranslationJob,
+        incoming: &IncomingMessage,
+        number: EntryNumber,
     ) -> Result<(PreparedPacket, QueueId), ProtectError> {
-        let prepared = self.translate(&job.message, Some(job.number)).await?;
+        let prepared = self.translate(incoming, Some(number), self.parts.ordinals.next().await).await?;
         let queue = self.queue_for(&prepared.destination, &prepared.message).await?;
         Ok((prepared, queue))
     }
 
     /// Builds the final packet before it is stored, so that a body to be encrypted never reaches the disk as plaintext.
-    /// `number` is the tracker's entry; a replayed delivery has none.
-    pub(super) async fn translate(
-        &self,
-        incoming: &IncomingMessage,
-        number: Option<EntryNumber>,
-    ) -> Result<PreparedPacket, ProtectError> {
-        self.translate_as(incoming, number, self.rollback.ordinals.next().await).await
-    }
-
-    /// Like [`Self::translate`], with the id that the message gets unless it keeps its own.
-    pub(super) async fn translate_as(
+    /// `number` is the tracker's entry; a replayed delivery has none. The message gets `fresh` unless it keeps its own id.
+    pub(crate) async fn translate(
         &self,
         incoming: &IncomingMessage,
         number: Option<EntryNumber>,
         fresh: MessageId,
     ) -> Result<PreparedPacket, ProtectError> {
         let config = &self.route.config;
-        let (now, own_queues) = (self.services.clock.unix_now(), self.own_queues.now());
+        let (now, own_queues) = (self.parts.services.clock.unix_now(), self.parts.own_queues.now());
         let leads_to = &own_queues.of_connector(&config.from.connector);
-        let world = TranslationContext { fresh, now, acks: &self.acks, leads_to };
+        let world = TranslationContext { fresh, now, acks: &self.parts.acks, leads_to };
         check_mode(&incoming.headers, config.protection).map_err(|why| not_transparent(&why, incoming))?;
-        let (opened, jwe) = jose::decrypted(incoming, config, &self.decryptor).await?;
+        let (opened, jwe) = jose::decrypted(incoming, config, &self.parts.decryptor).await?;
         let incoming = opened.as_ref().unwrap_or(incoming);
         let (converted, unwritten) = self.convert(incoming, opened.is_some()).await?;
         let incoming = converted.as_ref().unwrap_or(incoming);
@@ -202,9 +190,15 @@ impl ConsumerTask {
         let (message, packet) = self.protect(Box::new(message), &destination).await?;
         // Only a replay may stop before it asks for the queue, which makes the same check.
         if number.is_none() {
-            self.outgoing.check_destination(&destination, QueuePurpose::Messages).map_err(no_queue)?;
+            self.parts.outgoing.check_destination(&destination, QueuePurpose::Messages).map_err(no_queue)?;
         }
         Ok(PreparedPacket { message, packet, destination, unwritten, jwe, request })
+    }
+
+    /// Checks that the route has the keys with which it signs and encrypts.
+    pub(crate) async fn check_keys(&self) -> Result<(), Fault> {
+        let config = &self.route.config;
+        self.parts.protector.check(&config.to.queue, config.protection).await.map_err(ProtectError::into_fault)
     }
 
     /// Signs and encrypts a new message as the route demands.
@@ -214,7 +208,8 @@ impl ConsumerTask {
         destination: &FormatName,
     ) -> Result<(Box<UserMessage>, Frame), ProtectError> {
         let protection = self.route.config.protection;
-        let (message, signature) = self.protector.seal(message, destination, protection, self.route.signing()).await?;
+        let (message, signature) =
+            self.parts.protector.seal(message, destination, protection, self.route.signing()).await?;
         let packet = Frame::new(&message, signature, &self.route)?;
         self.check_size(packet.size())?;
         Ok((message, packet))
@@ -222,7 +217,7 @@ impl ConsumerTask {
 
     /// Refuses a packet that would not fit even into an empty queue, and would therefore block the route for ever.
     fn check_size(&self, size: usize) -> Result<(), ProtectError> {
-        let quotas = [("to.quota", self.route.config.to.quota), ("[store] quota", self.services.store.quota())];
+        let quotas = [("to.quota", self.route.config.to.quota), ("[store] quota", self.parts.services.store.quota())];
         match quotas.into_iter().find(|(_, quota)| size as u64 > *quota) {
             Some((key, quota)) => Err(ProtectError::refused(
                 format!("it can never fit into its outgoing queue, because {key} is {quota} bytes"),
@@ -233,31 +228,13 @@ impl ConsumerTask {
     }
 
     /// Returns the outgoing queue for a message, and creates what it lacks.
-    async fn queue_for(&self, destination: &FormatName, message: &UserMessage) -> Result<QueueId, ProtectError> {
-        let awaits_final = message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK));
-        self.outgoing.for_messages(destination, awaits_final).await.map_err(no_queue)
-    }
-
-    /// Builds the move that replaces the stored message at `position` with a message of this route.
-    pub(super) async fn replacement(
+    pub(super) async fn queue_for(
         &self,
-        position: Position,
         destination: &FormatName,
         message: &UserMessage,
-        packet: Frame,
-    ) -> Result<Requeue, ProtectError> {
-        let packet = packet.finish().await?;
-        let to = self.queue_for(destination, message).await?;
-        let quota = self.route.config.to.quota;
-        self.note_queue(to);
-        let row = NewMessage {
-            marks: self.marks(),
-            queue_quota: quota,
-            counts_too: self.outgoing.kept_until_final(to),
-            ..NewMessage::plain(to, message.base.priority(), Bytes::new(), self.services.clock.unix_now())
-        };
-        let route = Some(self.route.config.name.clone());
-        Ok(Requeue { position, to, quota, change: Change::Replace(Box::new(ProtectedRow::new(&packet, row))), route })
+    ) -> Result<QueueId, ProtectError> {
+        let awaits_final = message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK));
+        self.parts.outgoing.for_messages(destination, awaits_final).await.map_err(no_queue)
     }
 
     fn arrived(&self, incoming: &IncomingMessage, is_opened: bool) -> DeliveryEncryption {
@@ -277,7 +254,7 @@ impl ConsumerTask {
         let is_secret =
             was_encrypted || matches!(self.route.config.protection, Protection::Own { encrypt: Some(_), .. });
         let policy = self.route.body_writing().policy(&self.route.config.to);
-        match (for_windows(incoming, &self.route, &self.services.cpu_pool).await, policy) {
+        match (for_windows(incoming, &self.route, &self.parts.services.cpu_pool).await, policy) {
             (Ok(converted), _) => Ok((converted, None)),
             (Err(error), BodyPolicy::Pass) => Ok((None, Some(error.reason(is_secret)))),
             (Err(error), BodyPolicy::SetAside) => {
@@ -304,9 +281,9 @@ impl ConsumerTask {
         }
         // Without the tracker, a new id is the safe choice, unless it would invalidate a signature.
         let Some(number) = number else { return message.is_signed() };
-        let machine = match (self.outgoing.machine_of(destination), &self.route.config.to.queue) {
+        let machine = match (self.parts.outgoing.machine_of(destination), &self.route.config.to.queue) {
             (None, Destination::Fixed(_)) => {
-                *self.first_machine.get_or_init(|| self.connections.identify(destination)).await
+                *self.first_machine.get_or_init(|| self.parts.connections.identify(destination)).await
             }
             (machine, _) => machine,
         };
@@ -316,7 +293,7 @@ impl ConsumerTask {
         {
             return false;
         }
-        self.deliveries.with(|tracker, _| tracker.keep_id(number, message.id(), machine.unwrap_or_default()))
+        self.parts.deliveries.with(|tracker, _| tracker.keep_id(number, message.id(), machine.unwrap_or_default()))
     }
 
     /// Returns whether `machine` may already have received a message that was pulled from `origin`, and so would drop it.
@@ -325,7 +302,7 @@ impl ConsumerTask {
             // A system queue holds what its machine has sent to others.
             (None | Some((_, QueuePath::System(_))), _) | (_, None) => true,
             (Some((section, _)), Some(machine)) => {
-                self.connections.identify_pulled(section).await.is_none_or(|pulled| pulled == machine)
+                self.parts.connections.identify_pulled(section).await.is_none_or(|pulled| pulled == machine)
             }
         }
     }

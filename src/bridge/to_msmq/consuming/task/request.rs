@@ -5,8 +5,7 @@ use std::sync::atomic::Ordering;
 
 use connector_api::{Fault, FaultKind, IncomingMessage, Value};
 
-use super::ConsumerTask;
-use super::preparation::no_queue;
+use super::preparation::{Preparer, no_queue};
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::services::guid_ids::GuidId;
 use crate::bridge::tracking::queues::outgoing::{NO_CALLED_ADDRESS, QueuePurpose};
@@ -19,7 +18,7 @@ use crate::store::Requester;
 
 /// Why the reply to a request will not reach its requester.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ReplyError {
+pub(crate) enum ReplyError {
     #[error(
         "no route leads to its reply-to; add a route from a queue of the bridge with \"{{reply_to}}\" as its routing key or \
          address, or write to.response_queue = \"none\" if no reply is expected"
@@ -44,7 +43,7 @@ struct ReplyRoute {
     is_by_reply_to: bool,
 }
 
-impl ConsumerTask {
+impl Preparer {
     /// Prepares `message`, the translation of `incoming`, for a reply. Returns `None` if none will pass the bridge.
     /// `unique` is an id that no other message has.
     pub(super) fn track_request(
@@ -129,11 +128,11 @@ impl ConsumerTask {
 
     /// Returns the route that takes replies from `queue`, which is a queue of the bridge or a pulled one.
     fn reply_route(&self, queue: &FormatName) -> Option<ReplyRoute> {
-        if let Ok(route) = self.admission.find(queue, NO_CALLED_ADDRESS) {
+        if let Ok(route) = self.parts.admission.find(queue, NO_CALLED_ADDRESS) {
             let to = &route.config.to;
             return Some(ReplyRoute { connector: to.connector.clone(), is_by_reply_to: to.routing_key.is_reply_to() });
         }
-        let own_queues = self.own_queues.now();
+        let own_queues = self.parts.own_queues.now();
         let pulled = own_queues.pulled().named(queue)?;
         Some(ReplyRoute { connector: pulled.connector.clone(), is_by_reply_to: pulled.is_by_reply_to })
     }
@@ -142,10 +141,10 @@ impl ConsumerTask {
     /// of the bridge is preferred to a pulled one.
     fn reply_queue(&self, reply_to: &str, service: &FormatName) -> Result<(FormatName, bool), ReplyError> {
         let connector = &self.route.config.from.connector;
-        if let Some(queue) = self.admission.reply_queue(connector) {
+        if let Some(queue) = self.parts.admission.reply_queue(connector) {
             return Ok((queue, true));
         }
-        let own_queues = self.own_queues.now();
+        let own_queues = self.parts.own_queues.now();
         let pulled = own_queues.pulled().leading_to(reply_to, connector, service).ok_or(ReplyError::NoRoute)?;
         Ok((pulled.name(), pulled.is_by_reply_to))
     }
@@ -169,12 +168,12 @@ impl ConsumerTask {
         if let Some(Value::Text(name)) = incoming.headers.get(Requester::ID_TYPE_HEADER) {
             requester = requester.with_id_type(name);
         }
-        let expires = self.services.clock.unix_now().saturating_add(self.route.replies().timeout.as_secs());
+        let expires = self.parts.services.clock.unix_now().saturating_add(self.route.replies().timeout.as_secs());
         // A reply goes to a response queue, or has the id of another queue manager's message. A GUID has no ordinal.
         let request = MessageId::from_wire(message.properties.correlation_id);
         let is_reply = self.route.config.to.queue == Destination::ReplyTo
             || request.ordinal != 0 && request.source != unique.source;
-        Ok(Some(self.requests.add(message, requester, unique, (is_by_reply_to, is_reply), expires)))
+        Ok(Some(self.parts.requests.add(message, requester, unique, (is_by_reply_to, is_reply), expires)))
     }
 
     /// Gives a reply the MSMQ id of its request, whose GUID it has as its correlation id. If another bridge has published
@@ -189,7 +188,7 @@ impl ConsumerTask {
         if self.route.config.protection == Protection::Transparent && is_signed(incoming) {
             return Ok(());
         }
-        let request = match self.services.guid_senders.resolve(id) {
+        let request = match self.parts.services.guid_senders.resolve(id) {
             Some(request) => Some(request),
             None => id.sent_by(self.machine_of(destination).await?),
         };
@@ -208,11 +207,11 @@ impl ConsumerTask {
     }
 
     async fn machine_of(&self, destination: &FormatName) -> Result<Guid, ProtectError> {
-        if let Some(machine) = self.outgoing.machine_of(destination) {
+        if let Some(machine) = self.parts.outgoing.machine_of(destination) {
             return Ok(machine);
         }
-        self.outgoing.check_destination(destination, QueuePurpose::Messages).map_err(no_queue)?;
-        self.connections.identify(destination).await.ok_or_else(|| {
+        self.parts.outgoing.check_destination(destination, QueuePurpose::Messages).map_err(no_queue)?;
+        self.parts.connections.identify(destination).await.ok_or_else(|| {
             let cause = "a reply needs the GUID of its destination to find the id of its request, and that machine is \
                          unreachable";
             ProtectError::Lacking(Fault::new(FaultKind::Other, cause, "let the bridge reach that machine on TCP 1801"))

@@ -7,9 +7,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::ConsumerTask;
-use super::preparation::{Packet, PreparedPacket};
-use super::shared_ledger::{LedgerLink, MAX_ACKNOWLEDGMENTS};
+use super::preparation::{PreparedPacket, Preparer};
+use super::shared_ledger::{LedgerClient, LedgerLink, MAX_ACKNOWLEDGMENTS};
 use crate::bridge::services::peers::addressing::addressed;
 use crate::bridge::services::peers::connections::Connections;
 use crate::bridge::services::peers::reachability::Machines;
@@ -27,7 +26,7 @@ use crate::protected_packet::ProtectedPacket;
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sends the packets of a takeover until it is dropped. It keeps them, so a lost session returns nothing to the broker.
-pub(super) struct TakeoverSession {
+pub(crate) struct TakeoverSession {
     packets: watch::Sender<Packets>,
     is_paused: watch::Sender<bool>,
     failure: watch::Receiver<String>,
@@ -39,16 +38,16 @@ type Packets = Retransmission<(ProtectedPacket, Arc<UserMessage>)>;
 
 impl TakeoverSession {
     /// It must pause while the route does not read its ledger, because nobody would pass on the final acknowledgments.
-    pub(super) fn set_paused(&self, is_paused: bool) {
+    pub(crate) fn set_paused(&self, is_paused: bool) {
         self.is_paused.send_replace(is_paused);
     }
 
-    pub(super) fn is_acknowledged(&self) -> bool {
+    pub(crate) fn is_acknowledged(&self) -> bool {
         self.packets.borrow().is_acknowledged()
     }
 
     /// Resolves when a session fails, and to `None` without a takeover. Cancel safe.
-    pub(super) async fn interruption(takeover: &mut Option<Self>) -> Option<Event<Packet>> {
+    pub(super) async fn interruption<P>(takeover: &mut Option<Self>) -> Option<Event<P>> {
         let failure = &mut takeover.as_mut()?.failure;
         failure.changed().await.ok()?;
         Some(Event::Sharing(SharingEvent::TakeoverInterrupted(failure.borrow().clone())))
@@ -132,54 +131,49 @@ async fn note_order_acks(mut acknowledgments: mpsc::Receiver<TakenAck>, packets:
     }
 }
 
-impl ConsumerTask {
+impl LedgerLink {
     /// The error is the event that a failure has caused.
-    pub(super) async fn resend(
-        &self,
-        link: &mut LedgerLink,
+    pub(crate) async fn resend<P>(
+        &mut self,
+        preparer: &Preparer,
         job: Box<TranslationJob>,
         id: MessageId,
         position: SequencePosition,
-    ) -> Result<(), Event<Packet>> {
+    ) -> Result<(), Event<P>> {
+        let route = &self.client.route;
         let failed = |reason| Event::Sharing(SharingEvent::ResendFailed(id, reason));
         let PreparedPacket { packet, destination, .. } =
-            match self.translate_as(&job.message, Some(job.number), id).await {
+            match preparer.translate(&job.message, Some(job.number), id).await {
                 Ok(prepared) => prepared,
-                Err(why) if why.is_waited_for(&self.route.config.to.queue) => return Err(Event::ResendDeferred(job)),
+                Err(why) if why.is_waited_for(&route.config.to.queue) => return Err(Event::ResendDeferred(job)),
                 Err(why) => return Err(failed(why.into_reason())),
             };
         let packet = packet.finish().await.map_err(|why| Event::ChannelLost(why.into_fault()))?;
         // Only the finished packet has the signature.
         let message = Arc::new(read_packet(packet.bytes()).map_err(|invalid| failed(invalid.to_string()))?);
-        let takeover = link.takeover.take().unwrap_or_else(|| self.begin_takeover(link, destination, id, position));
-        link.takeover.insert(takeover).packets.send_modify(|packets| packets.push((packet, message), position));
-        self.route.counters.duplicate();
+        let takeover = self.takeover.take().unwrap_or_else(|| self.begin_takeover(destination, id, position));
+        self.takeover.insert(takeover).packets.send_modify(|packets| packets.push((packet, message), position));
+        route.counters.duplicate();
         tracing::debug!(
-            event = "delivery_repeated", route = %self.route.config.name, foreign_id = job.message.message_id.as_deref(),
+            event = "delivery_repeated", route = %route.config.name, foreign_id = job.message.message_id.as_deref(),
             "a delivery that another bridge had recorded is resent in its name"
         );
         Ok(())
     }
 
-    fn begin_takeover(
-        &self,
-        link: &LedgerLink,
-        destination: FormatName,
-        id: MessageId,
-        position: SequencePosition,
-    ) -> TakeoverSession {
-        let interest =
-            if id.source == self.connections.own { Interest::OwnSequence } else { Interest::ForeignSequence };
-        let subscribe = |to| self.ack_receiver.takeovers.subscribe(self.machines.clone(), interest(position.id), to);
+    fn begin_takeover(&self, destination: FormatName, id: MessageId, position: SequencePosition) -> TakeoverSession {
+        let LedgerClient { connections, ack_receiver, machines, .. } = &*self.client;
+        let interest = if id.source == connections.own { Interest::OwnSequence } else { Interest::ForeignSequence };
+        let subscribe = |to| ack_receiver.takeovers.subscribe(machines.clone(), interest(position.id), to);
         let (acknowledge, acknowledgments) = mpsc::channel(MAX_ACKNOWLEDGMENTS);
         let (report_failure, failure) = watch::channel(String::new());
         let packets = watch::Sender::new(Packets::new());
         let is_paused = watch::Sender::new(false);
         let resender = Resender {
-            connections: Arc::clone(&self.connections),
+            connections: Arc::clone(connections),
             bridge: id.source,
             destination,
-            machines: self.machines.clone(),
+            machines: machines.clone(),
             packets: packets.clone(),
             failure: report_failure,
         };
@@ -191,7 +185,7 @@ impl ConsumerTask {
             is_paused,
             failure,
             _tasks: tasks,
-            _subscriptions: [link.acknowledgments.0.clone(), acknowledge].map(subscribe),
+            _subscriptions: [self.acknowledgments.0.clone(), acknowledge].map(subscribe),
         }
     }
 }

@@ -12,13 +12,19 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{mpsc, watch};
 
-use super::preparation::Packet;
+use super::broker_fault;
 use super::resending::TakeoverSession;
-use super::{ConsumerTask, broker_fault};
+use crate::bridge::routes::return_entry::ReturnEntry;
+use crate::bridge::services::Services;
 use crate::bridge::services::backoff::Backoff;
+use crate::bridge::services::peers::connections::Connections;
+use crate::bridge::services::peers::reachability::Machines;
 use crate::bridge::to_msmq::consuming::consumer::{Event, LEDGER_TIMEOUT, Sharing, SharingAction, SharingEvent};
+use crate::bridge::tracking::acks::received::AckReceiver;
 use crate::bridge::tracking::acks::takeovers::{Interest, SharedVerdict, Subscription, TakenAck};
 use crate::bridge::tracking::deliveries::ledger::{Presence, Tail};
+use crate::bridge::tracking::deliveries::{Deliveries, Fingerprinter};
+use crate::bridge::tracking::ids::rollback::RollbackGuard;
 use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::wire::{FormatName, MessageId};
 use crate::net::Peer;
@@ -31,29 +37,43 @@ const FAREWELL_TIMEOUT: Duration = Duration::from_millis(500);
 const NEW_LEDGER: &str = "to go on with a new ledger, write another name in from.ledger on all bridges; messages that \
                           were in transit may then arrive twice";
 
+/// Opens the shared ledger of one route.
+pub(crate) struct LedgerClient {
+    pub(crate) name: String,
+    pub(crate) route: Arc<ReturnEntry>,
+    pub(crate) fingerprinter: Fingerprinter,
+    pub(crate) connector: Arc<dyn Connector>,
+    pub(crate) services: Arc<Services>,
+    pub(crate) deliveries: Deliveries,
+    pub(crate) connections: Arc<Connections>,
+    pub(crate) machines: Machines,
+    pub(crate) ack_receiver: Arc<AckReceiver>,
+    pub(crate) rollback: RollbackGuard,
+    pub(crate) bridge_name: String,
+    pub(crate) process: u64,
+}
+
 /// The connections of one channel's [`Sharing`].
-pub(super) struct LedgerLink {
-    pub(super) name: String,
+pub(crate) struct LedgerLink {
+    pub(crate) client: Arc<LedgerClient>,
     reader: Box<dyn StreamReader>,
     outlet: Box<dyn Outlet>,
     /// An entry counts when it is read back. Its confirm only tells why that will not happen.
     confirms: FuturesUnordered<Settlement>,
-    pub(super) takeover: Option<TakeoverSession>,
+    pub(crate) takeover: Option<TakeoverSession>,
     pub(super) acknowledgments: (mpsc::Sender<TakenAck>, mpsc::Receiver<TakenAck>),
     /// Final acknowledgments stay with the destination until the ledger shows them.
     verdicts: Vec<SharedVerdict>,
     given_up: watch::Receiver<Option<MessageId>>,
     /// The machine when the channel began.
     destination: Peer,
-    connector: Arc<dyn Connector>,
     _subscription: Subscription,
 }
 
 impl LedgerLink {
     /// Waits for the next event. Never resolves without a link. Cancel safe.
-    pub(super) async fn event(link: Option<&mut Self>) -> Event<Packet> {
-        let Some(Self { name, reader, confirms, takeover, acknowledgments, verdicts, given_up, connector, .. }) = link
-        else {
+    pub(crate) async fn event<P>(link: Option<&mut Self>) -> Event<P> {
+        let Some(Self { client, reader, confirms, takeover, acknowledgments, verdicts, given_up, .. }) = link else {
             return std::future::pending().await;
         };
         let given_up = async {
@@ -70,15 +90,48 @@ impl LedgerLink {
                 })
             }
             Some(event) = TakeoverSession::interruption(takeover) => event,
-            entry = next_entry(&**connector, name, reader.as_mut(), confirms) => {
+            entry = client.next_entry(reader.as_mut(), confirms) => {
                 entry.map_or_else(Event::ChannelLost, |entry| Event::Sharing(SharingEvent::Read(entry)))
             }
             Some(id) = given_up => Event::Sharing(SharingEvent::GiveUp(id)),
         }
     }
 
+    pub(crate) async fn perform(&mut self, action: SharingAction) {
+        let LedgerClient { name, route, ack_receiver, machines, .. } = &*self.client;
+        let route = &route.config.name;
+        match action {
+            SharingAction::Append(entry) | SharingAction::Announce(entry) => self.append(entry).await,
+            // The caller has the inlet.
+            SharingAction::Verify(_) | SharingAction::Subscribe => {}
+            SharingAction::SettleFinalAcks => self.verdicts.drain(..).for_each(SharedVerdict::settle),
+            SharingAction::ApplyAcks(acks) => {
+                ack_receiver.apply_relayed(acks, machines.latest().unwrap_or(self.destination));
+            }
+            SharingAction::EndTakeover(bridge, count) => {
+                self.takeover = None;
+                tracing::info!(
+                    event = "takeover_finished", route = %route, bridge = %bridge, count,
+                    "resent the messages that another bridge had left in doubt; the destination has each of them once"
+                );
+            }
+            SharingAction::ReportActive => tracing::info!(
+                event = "ledger_joined", route = %route, ledger = %name,
+                "this bridge is now the one that sends the messages of the route"
+            ),
+            SharingAction::ReportGivenUp(bridge, count) => {
+                self.takeover = None;
+                tracing::warn!(
+                    event = "takeover_failed", route = %route, bridge = %bridge, count,
+                    reason = "an operator has run mqbridge route resend",
+                    "the messages that another bridge had left in doubt are sent as new ones, and may arrive twice"
+                );
+            }
+        }
+    }
+
     /// Appends the channel's last note.
-    pub(super) async fn close(mut self, farewell: Bytes) {
+    pub(crate) async fn close(mut self, farewell: Bytes) {
         let confirmed = async {
             self.append(farewell).await;
             while self.confirms.next().await.is_some() {}
@@ -88,7 +141,7 @@ impl LedgerLink {
 
     async fn append(&mut self, entry: Bytes) {
         let message = Message {
-            address: Address { exchange: String::new(), routing_key: self.name.clone() },
+            address: Address { exchange: String::new(), routing_key: self.client.name.clone() },
             message_id: "ledger".to_owned(),
             correlation_id: None,
             reply_to: None,
@@ -104,37 +157,12 @@ impl LedgerLink {
     }
 }
 
-async fn next_entry(
-    connector: &dyn Connector,
-    name: &str,
-    reader: &mut dyn StreamReader,
-    confirms: &mut FuturesUnordered<Settlement>,
-) -> Result<Bytes, Fault> {
-    loop {
-        tokio::select! {
-            biased;
-            Some(confirm) = confirms.next() => {
-                confirm.map_err(|error| {
-                    // The connector's remedies are for the address of a route.
-                    let fault = Fault::plain(broker_fault(connector, &error).kind(), error.to_string());
-                    fault.within(&format!("cannot write to the shared ledger {name:?}"))
-                })?;
-            }
-            entry = reader.next() => return entry.map_err(|error| unreadable(connector, name, &error)),
-        }
-    }
-}
-
-fn unreadable(connector: &dyn Connector, name: &str, error: &InletError) -> Fault {
-    broker_fault(connector, error).within(&format!("cannot read the shared ledger {name:?}"))
-}
-
-impl ConsumerTask {
+impl LedgerClient {
     /// Reads the tail of the ledger. While that fails, the route consumes nothing.
-    pub(super) async fn open_ledger(&self, name: &str, destination: &FormatName) -> (Sharing, LedgerLink) {
+    pub(crate) async fn open(self: &Arc<Self>, destination: &FormatName) -> (Sharing, LedgerLink) {
         let mut backoff = Backoff::new();
         loop {
-            match self.read_ledger(name, destination).await {
+            match self.read(destination).await {
                 Ok((sharing, _)) if sharing.is_stamp_taken() => self.rollback.begin_epoch(),
                 Ok(opened) => return opened,
                 Err(fault) => self.fail(fault),
@@ -143,8 +171,9 @@ impl ConsumerTask {
         }
     }
 
-    async fn read_ledger(&self, name: &str, destination: &FormatName) -> Result<(Sharing, LedgerLink), Fault> {
-        let mut link = self.link(name, destination).await?;
+    async fn read(self: &Arc<Self>, destination: &FormatName) -> Result<(Sharing, LedgerLink), Fault> {
+        let name = &self.name;
+        let mut link = self.link(destination).await?;
         // No message id is used twice, not even after a restore, so one can identify the writer.
         let id = self.rollback.ordinals.next().await;
         let stamp = self.rollback.stamp().await;
@@ -163,20 +192,14 @@ impl ConsumerTask {
         link.append(hello.clone()).await;
         let mut entries = Vec::new();
         while entries.last() != Some(&hello) {
-            entries.push(
-                self.in_time(name, next_entry(&*self.connector, name, link.reader.as_mut(), &mut link.confirms))
-                    .await??,
-            );
+            entries.push(self.in_time(self.next_entry(link.reader.as_mut(), &mut link.confirms)).await??);
         }
         let has_rows = self.deliveries.with(|tracker, _| tracker.has_unresolved_rows(self.fingerprinter.source()));
         let mut tail = Tail::new(prefetch, has_rows.then_some(id.source));
         while !entries.is_empty() {
             tail.prepend(std::mem::take(&mut entries));
             if !tail.is_complete() {
-                entries = self
-                    .in_time(name, link.reader.earlier())
-                    .await?
-                    .map_err(|error| unreadable(&*self.connector, name, &error))?;
+                entries = self.in_time(link.reader.earlier()).await?.map_err(|error| self.unreadable(&error))?;
             }
         }
         for entry in tail.oldest_first() {
@@ -193,7 +216,8 @@ impl ConsumerTask {
         Ok((sharing, link))
     }
 
-    async fn link(&self, name: &str, destination: &FormatName) -> Result<LedgerLink, Fault> {
+    async fn link(self: &Arc<Self>, destination: &FormatName) -> Result<LedgerLink, Fault> {
+        let name = &self.name;
         let route = &self.route.config.name;
         let reader = self.connector.stream_tail(route, name).await;
         let reader =
@@ -211,7 +235,7 @@ impl ConsumerTask {
                 interest,
                 acknowledgments.0.clone(),
             ),
-            name: name.to_owned(),
+            client: Arc::clone(self),
             reader,
             outlet,
             confirms: FuturesUnordered::new(),
@@ -220,51 +244,46 @@ impl ConsumerTask {
             verdicts: Vec::new(),
             given_up,
             destination,
-            connector: Arc::clone(&self.connector),
         })
     }
 
-    async fn in_time<T>(&self, name: &str, reading: impl Future<Output = T>) -> Result<T, Fault> {
+    async fn in_time<T>(&self, reading: impl Future<Output = T>) -> Result<T, Fault> {
         tokio::select! {
             biased;
             read = reading => Ok(read),
             () = self.services.clock.sleep(LEDGER_TIMEOUT) => Err(Fault::new(
                 FaultKind::Other,
-                format!("the shared ledger {name:?} takes no entries"),
+                format!("the shared ledger {:?} takes no entries", self.name),
                 "the broker may have a resource alarm, or most of the stream's nodes may be down",
             )),
         }
     }
 
-    pub(super) async fn share(&self, link: &mut LedgerLink, action: SharingAction) {
-        let route = &self.route.config.name;
-        match action {
-            SharingAction::Append(entry) | SharingAction::Announce(entry) => link.append(entry).await,
-            // The caller has the inlet.
-            SharingAction::Verify(_) | SharingAction::Subscribe => {}
-            SharingAction::SettleFinalAcks => link.verdicts.drain(..).for_each(SharedVerdict::settle),
-            SharingAction::ApplyAcks(acks) => {
-                self.ack_receiver.apply_relayed(acks, self.machines.latest().unwrap_or(link.destination));
-            }
-            SharingAction::EndTakeover(bridge, count) => {
-                link.takeover = None;
-                tracing::info!(
-                    event = "takeover_finished", route = %route, bridge = %bridge, count,
-                    "resent the messages that another bridge had left in doubt; the destination has each of them once"
-                );
-            }
-            SharingAction::ReportActive => tracing::info!(
-                event = "ledger_joined", route = %route, ledger = %link.name,
-                "this bridge is now the one that sends the messages of the route"
-            ),
-            SharingAction::ReportGivenUp(bridge, count) => {
-                link.takeover = None;
-                tracing::warn!(
-                    event = "takeover_failed", route = %route, bridge = %bridge, count,
-                    reason = "an operator has run mqbridge route resend",
-                    "the messages that another bridge had left in doubt are sent as new ones, and may arrive twice"
-                );
+    async fn next_entry(
+        &self,
+        reader: &mut dyn StreamReader,
+        confirms: &mut FuturesUnordered<Settlement>,
+    ) -> Result<Bytes, Fault> {
+        loop {
+            tokio::select! {
+                biased;
+                Some(confirm) = confirms.next() => {
+                    confirm.map_err(|error| {
+                        // The connector's remedies are for the address of a route.
+                        let fault = Fault::plain(broker_fault(&*self.connector, &error).kind(), error.to_string());
+                        fault.within(&format!("cannot write to the shared ledger {:?}", self.name))
+                    })?;
+                }
+                entry = reader.next() => return entry.map_err(|error| self.unreadable(&error)),
             }
         }
+    }
+
+    fn unreadable(&self, error: &InletError) -> Fault {
+        broker_fault(&*self.connector, error).within(&format!("cannot read the shared ledger {:?}", self.name))
+    }
+
+    fn fail(&self, fault: Fault) {
+        self.services.states.fail(&self.route.config.name, fault, self.services.clock.unix_now());
     }
 }

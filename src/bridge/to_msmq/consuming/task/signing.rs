@@ -1,61 +1,51 @@
 //! Lets one route sign several messages at once, and passes them on in their order.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use connector_api::Fault;
 use tokio::task::JoinHandle;
 
-use super::preparation::{Packet, unsendable};
+use super::frame::Frame;
+use super::preparation::PreparedPacket;
 use crate::bridge::encryption::protector::ProtectError;
-use crate::bridge::encryption::signing::PendingSignature;
-use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::to_msmq::consuming::consumer::PreparedMessage;
-use crate::bridge::translate::encode;
-use crate::mqqb::wire::UserMessage;
+use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueueGuard;
+use crate::bridge::tracking::requests::PendingRequest;
+use crate::mqqb::wire::{DeliveryMode, MessageId};
 use crate::protected_packet::ProtectedPacket;
+use crate::telemetry::Kind;
 
 /// During a backlog, this many messages are passed on together. One commit for each would cost half a signature.
 const BATCH: usize = 64;
 /// The next batch is signed while one is stored. A route that stops has to wait for this many signatures.
 const CAPACITY: usize = 2 * BATCH;
 
-/// An encoded message, which may still lack its signature.
-pub(super) enum Frame {
-    Final(ProtectedPacket),
-    Unsigned { size: usize, parts: Box<(UserMessage, PendingSignature, Arc<ReturnEntry>)> },
+/// An encoded message for an outgoing queue.
+pub(super) struct Packet {
+    pub(super) id: MessageId,
+    pub(super) priority: u8,
+    pub(super) kind: Kind,
+    pub(super) frame: FrameState,
+    pub(super) request: Option<Box<PendingRequest>>,
+    /// Keeps the queue from being dropped as idle while the packet waits for space.
+    _in_use: Option<OutgoingQueueGuard>,
 }
 
-impl Frame {
-    pub(super) fn new(
-        message: &UserMessage,
-        signature: Option<PendingSignature>,
-        route: &Arc<ReturnEntry>,
-    ) -> Result<Self, ProtectError> {
-        let packet = encode(message).map_err(|why| unsendable(&why))?;
-        Ok(match signature {
-            Some(signature) => {
-                Self::Unsigned { size: packet.len(), parts: Box::new((message.clone(), signature, Arc::clone(route))) }
-            }
-            None => Self::Final(ProtectedPacket::new(packet, message, [&route.config])?),
-        })
-    }
-
-    pub(super) const fn size(&self) -> usize {
-        match self {
-            Self::Final(packet) => packet.bytes().len(),
-            Self::Unsigned { size, .. } => *size,
-        }
-    }
-
-    pub(super) async fn finish(self) -> Result<ProtectedPacket, ProtectError> {
-        let (message, signature, route) = match self {
-            Self::Final(packet) => return Ok(packet),
-            Self::Unsigned { parts, .. } => *parts,
+impl Packet {
+    /// Begins to sign it, if it lacks its signature.
+    pub(super) fn new(prepared: PreparedPacket, in_use: Option<OutgoingQueueGuard>) -> Self {
+        let PreparedPacket { message, packet, request, .. } = prepared;
+        let kind = match message.delivery {
+            DeliveryMode::Express => Kind::Express,
+            DeliveryMode::Recoverable => Kind::Recoverable,
+            DeliveryMode::Transactional(_) => Kind::Transactional,
         };
-        let message = signature.complete(message).await?;
-        let packet = encode(&message).map_err(|why| ProtectError::later(why.to_string()))?;
-        Ok(ProtectedPacket::new(packet, &message, [&route.config])?)
+        let frame = match packet {
+            Frame::Final(frame) => FrameState::Final(frame),
+            Frame::Unsigned { .. } => FrameState::Signing(tokio::spawn(packet.finish())),
+        };
+        let request = request.ok().flatten().map(Box::new);
+        Self { id: message.id(), priority: message.base.priority(), kind, frame, request, _in_use: in_use }
     }
 }
 
@@ -117,9 +107,8 @@ mod tests {
 
     use super::*;
     use crate::bridge::tracking::deliveries::tracker::EntryNumber;
-    use crate::mqqb::wire::{Guid, MessageId, QueueField};
+    use crate::mqqb::wire::{Guid, QueueField, UserMessage};
     use crate::store::QueueId;
-    use crate::telemetry::Kind;
 
     /// Adds a message, and returns the sender of its frame. Dropping that fails the signature.
     fn push(queue: &mut SigningQueue) -> oneshot::Sender<Bytes> {

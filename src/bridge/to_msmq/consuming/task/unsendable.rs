@@ -1,25 +1,26 @@
-//! Keeps a delivery that cannot become an MSMQ message, and translates it again for a replay.
+//! Keeps a delivery that cannot become an MSMQ message.
 //!
 //! The delivery is still rejected, for the sites that collect dead letters in the broker. But the bridge cannot know
 //! whether the broker keeps it, so its own copy is on disk first.
 
+use std::sync::Arc;
+
 use connector_api::{Fault, FaultKind, IncomingMessage};
 
-use super::ConsumerTask;
-use super::preparation::PreparedPacket;
-use crate::bridge::encryption::protector::ProtectError;
+use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::routes::rejection::RefusalCode;
+use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::security_checks::diagnosis::shortened;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::DiscardReason;
 use crate::bridge::services::kept_delivery::{KeptDelivery, identity_of};
 use crate::bridge::services::queue_names::{ROUTE_PREFIX, UNSENDABLE};
 use crate::bridge::services::store_fault::store_fault;
-use crate::bridge::services::tap;
-use crate::bridge::to_msmq::consuming::consumer::{Event, TranslationJob};
+use crate::bridge::services::{Services, tap};
+use crate::bridge::tracking::deliveries::Fingerprinter;
+use crate::bridge::tracking::queues::refused::RefusedQueue;
 use crate::config::Protection;
-use crate::mqqb::wire::FormatName;
-use crate::store::{BrokerMessageKey, Enqueued, NewMessage, Position, Requeue, SetAside, StoreError};
+use crate::store::{BrokerMessageKey, Enqueued, NewMessage, SetAside, StoreError};
 use crate::telemetry::refusal_causes::{Dependency, Fate, RefusalAdvice, RefusalCause};
 
 const CANNOT_KEEP: &str = "cannot keep a delivery that must be rejected";
@@ -33,23 +34,26 @@ enum CopyOutcome {
     NotStored(DiscardReason),
 }
 
-impl ConsumerTask {
-    /// Keeps a delivery, so that it can be rejected. If the store cannot take it now, the delivery waits.
-    pub(super) async fn refuse<P>(&self, job: Box<TranslationJob>, fault: Fault) -> Event<P> {
-        let reason = &fault.reveal().reason;
-        match self.keep(&job.message, reason).await {
-            Ok(copy) => {
-                self.report(&job.message, &fault, copy);
-                Event::Invalid(job.number, reason.clone())
-            }
-            Err(why) => self.defer(job, why.within(CANNOT_KEEP)),
-        }
+pub(super) struct UnsendableDeliveries {
+    pub(super) route: Arc<ReturnEntry>,
+    pub(super) fingerprinter: Fingerprinter,
+    pub(super) services: Arc<Services>,
+    pub(super) decryptor: BodyDecryptor,
+    pub(super) queue: RefusedQueue,
+}
+
+impl UnsendableDeliveries {
+    /// Keeps a delivery, so that it can be rejected. After an error it has to wait.
+    pub(super) async fn refuse(&self, incoming: &IncomingMessage, fault: &Fault) -> Result<(), Fault> {
+        let copy = self.keep(incoming, &fault.reveal().reason).await.map_err(|why| why.within(CANNOT_KEEP))?;
+        self.report(incoming, fault, copy);
+        Ok(())
     }
 
     /// Returns why the store cannot take the copy of a delivery now.
     pub(super) fn why_not_kept(&self, incoming: &IncomingMessage) -> Option<Fault> {
         let bytes = incoming.body.len();
-        let error = match self.unsendable.with_room_for(bytes) {
+        let error = match self.queue.with_room_for(bytes) {
             Ok(queue) => Some(self.services.store.room(queue?)).filter(|(free, _)| *free < bytes as u64)?.1,
             Err(error) => error,
         };
@@ -58,9 +62,9 @@ impl ConsumerTask {
 
     async fn keep(&self, incoming: &IncomingMessage, reason: &str) -> Result<CopyOutcome, Fault> {
         let (config, now) = (&self.route.config, self.services.clock.unix_now());
-        let no_room = CopyOutcome::NotStored(self.unsendable.discard_reason());
-        self.unsendable.create().await.map_err(|error| store_fault(&error))?;
-        if self.unsendable.with_room_for(incoming.body.len()).map_err(|error| store_fault(&error))?.is_none() {
+        let no_room = CopyOutcome::NotStored(self.queue.discard_reason());
+        self.queue.create().await.map_err(|error| store_fault(&error))?;
+        if self.queue.with_room_for(incoming.body.len()).map_err(|error| store_fault(&error))?.is_none() {
             return Ok(no_room);
         }
         let mut message = incoming.clone();
@@ -80,7 +84,7 @@ impl ConsumerTask {
         let (connector, queue) = (config.from.connector.clone(), config.from.queue.clone());
         let frame = KeptDelivery { connector, queue, is_encrypted, message }.into_frame();
         let frame = frame.map_err(|error| Fault::plain(FaultKind::Other, error.to_string()))?;
-        let Some(row) = self.unsendable.row(&frame, 0, now).map_err(|error| store_fault(&error))? else {
+        let Some(row) = self.queue.row(&frame, 0, now).map_err(|error| store_fault(&error))? else {
             return Ok(no_room);
         };
         // Without an id, an equal delivery may be another message.
@@ -137,37 +141,5 @@ impl ConsumerTask {
         if let CopyOutcome::NotStored(why) = copy {
             services.balances.discard(account(), Some(&config.name), &identity_of(incoming), why);
         }
-    }
-
-    /// Translates a kept delivery as the route does now. Returns its destination and, unless `is_dry_run`, the move
-    /// that replaces the copy at `position` with the MSMQ message.
-    pub(crate) async fn replayed(
-        &self,
-        kept: KeptDelivery,
-        position: Position,
-        is_dry_run: bool,
-    ) -> Result<(FormatName, Option<Requeue>), ProtectError> {
-        let KeptDelivery { is_encrypted, mut message, .. } = kept;
-        if is_encrypted {
-            let no_key = || {
-                ProtectError::refused(
-                    "the bridge no longer has the key that its copy is encrypted for; add it to keys.former_key_files",
-                    "restore that key",
-                )
-            };
-            message.body = self.decryptor.decrypt_own(&message.body).await?.ok_or_else(no_key)?;
-        }
-        let prepared = self.translate(&message, None).await?;
-        if is_dry_run {
-            return Ok((prepared.destination, None));
-        }
-        self.warn_of_unreadable(&message, &prepared);
-        let PreparedPacket { message, packet, destination, request, .. } = prepared;
-        let item = self.replacement(position, &destination, &message, packet).await?;
-        if let Ok(Some(mut request)) = request {
-            let written = self.services.store.note(vec![request.commit().note()]).await;
-            written.map_err(|error| ProtectError::Later(store_fault(&error)))?;
-        }
-        Ok((destination, Some(item)))
     }
 }
