@@ -92,7 +92,7 @@ const RULES: &[Rule] = &[
     ban(
         "src",
         &["ProtectedPacket::new"],
-        &["src/bridge/to_msmq/consuming/task/frame.rs", "src/bridge/operator/queue_admin/planning/outgoing.rs"],
+        &["src/bridge/to_msmq/preparing/frame.rs", "src/bridge/operator/queue_admin/planning/outgoing.rs"],
     ),
     // Only `translate` knows both forms of a message. The stages pass them to it, and `tap` describes them.
     Rule {
@@ -103,8 +103,8 @@ const RULES: &[Rule] = &[
             &[
                 "src/bridge/translate",
                 "src/bridge/from_msmq/publishing/preparation.rs",
-                "src/bridge/to_msmq/consuming/task/preparation.rs",
-                "src/bridge/to_msmq/consuming/task/request.rs",
+                "src/bridge/to_msmq/preparing/mod.rs",
+                "src/bridge/to_msmq/preparing/request.rs",
                 "src/bridge/services/tap.rs",
             ],
         )

@@ -1,4 +1,6 @@
-//! The way from a broker to MSMQ: `consuming` stores a message, and `sending` takes it from the store.
+//! The way from a broker to MSMQ: `consuming` stores what `preparing` makes of a delivery, and `sending` takes it from
+//! the store.
 
 pub(crate) mod consuming;
+pub(crate) mod preparing;
 pub(crate) mod sending;

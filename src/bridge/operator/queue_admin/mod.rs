@@ -38,7 +38,7 @@ use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::bridge::services::stored_packet::{StoredPacket, pulled_id};
-use crate::bridge::to_msmq::consuming::task::PreparerParts;
+use crate::bridge::to_msmq::preparing::PreparerParts;
 use crate::bridge::tracking::acks::Acknowledger;
 use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::queues::outgoing::OutgoingQueues;

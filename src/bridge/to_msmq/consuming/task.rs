@@ -3,12 +3,7 @@
 mod burst;
 mod channel;
 mod factory;
-mod frame;
 mod inspection;
-mod jose;
-mod preparation;
-mod replay;
-mod request;
 mod resending;
 mod shared_ledger;
 mod signing;
@@ -24,7 +19,6 @@ use tokio::task::JoinSet;
 
 use self::burst::StoreCompletion;
 pub(crate) use self::factory::ConsumerFactory;
-pub(crate) use self::preparation::{Preparer, PreparerParts};
 use self::resending::TakeoverSession;
 use self::shared_ledger::{LedgerClient, LedgerLink};
 use self::signing::Packet;
@@ -40,6 +34,7 @@ use crate::bridge::services::peers::connections::Connections;
 use crate::bridge::services::peers::reachability::Machines;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::services::store_fault::store_fault;
+use crate::bridge::to_msmq::preparing::Preparer;
 use crate::bridge::tracking::acks::received::AckReceiver;
 use crate::bridge::tracking::deliveries::tracker::ChannelOptions;
 use crate::bridge::tracking::deliveries::{Deliveries, Fingerprinter};

@@ -13,7 +13,7 @@ use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::queue_names::{PREFIX, SYSTEM_JOURNAL};
 use crate::bridge::services::stored_packet::StoredPacket;
-use crate::bridge::to_msmq::consuming::task::Preparer;
+use crate::bridge::to_msmq::preparing::Preparer;
 use crate::bridge::tracking::queues::outgoing::QueuePurpose;
 use crate::bridge::translate::JournalCopy;
 use crate::config::Delivery;

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use connector_api::Connector;
 
-use super::{ConsumerTask, LedgerClient, Preparer, PreparerParts, UnsendableDeliveries};
+use super::{ConsumerTask, LedgerClient, UnsendableDeliveries};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::peers::reachability::Machines;
+use crate::bridge::to_msmq::preparing::{Preparer, PreparerParts};
 use crate::bridge::tracking::acks::received::AckReceiver;
 use crate::bridge::tracking::deliveries::Fingerprinter;
 use crate::bridge::tracking::ids::rollback::RollbackGuard;

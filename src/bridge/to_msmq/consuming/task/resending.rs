@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::preparation::{PreparedPacket, Preparer};
 use super::shared_ledger::{LedgerClient, LedgerLink, MAX_ACKNOWLEDGMENTS};
 use crate::bridge::services::peers::addressing::addressed;
 use crate::bridge::services::peers::connections::Connections;
@@ -16,6 +15,7 @@ use crate::bridge::services::stored::read_packet;
 use crate::bridge::to_msmq::consuming::consumer::{
     Event, REPEAT_INTERVAL, Retransmission, SharingEvent, TranslationJob,
 };
+use crate::bridge::to_msmq::preparing::{PreparedPacket, Preparer};
 use crate::bridge::tracking::acks::takeovers::{Interest, Subscription, TakenAck};
 use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::sequence::SequencePosition;

@@ -5,10 +5,9 @@ use std::collections::VecDeque;
 use connector_api::Fault;
 use tokio::task::JoinHandle;
 
-use super::frame::Frame;
-use super::preparation::PreparedPacket;
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::to_msmq::consuming::consumer::PreparedMessage;
+use crate::bridge::to_msmq::preparing::{Frame, PreparedPacket};
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueueGuard;
 use crate::bridge::tracking::requests::PendingRequest;
 use crate::mqqb::wire::{DeliveryMode, MessageId};

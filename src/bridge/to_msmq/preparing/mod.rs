@@ -1,14 +1,19 @@
 //! Turns a delivery into the packet that is stored and sent: converts, translates, signs and encrypts it.
 
+mod frame;
+mod jose;
+mod replay;
+mod request;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use connector_api::{Fault, FaultKind, IncomingMessage};
 use tokio::sync::OnceCell;
 
-use super::frame::Frame;
-use super::jose::{self, JweHandling};
-use super::request::ReplyError;
+pub(crate) use self::frame::Frame;
+use self::jose::JweHandling;
+use self::request::ReplyError;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::{MessageProtector, ProtectError};
 use crate::bridge::routes::admission::Admission;
@@ -65,11 +70,11 @@ pub(crate) struct PreparerParts {
 
 /// Prepares the messages of one route, for its consumer or for a queue command.
 pub(crate) struct Preparer {
-    pub(super) route: Arc<ReturnEntry>,
-    pub(super) parts: Arc<PreparerParts>,
+    route: Arc<ReturnEntry>,
+    parts: Arc<PreparerParts>,
     /// The destination's queue manager GUID, used until the outgoing queue has had a session.
     first_machine: OnceCell<Option<Guid>>,
-    pub(super) has_dropped_correlation_id: AtomicBool,
+    has_dropped_correlation_id: AtomicBool,
 }
 
 impl Preparer {
@@ -114,7 +119,7 @@ impl Preparer {
     }
 
     /// Warns if the receiver may be unable to decrypt or verify the message.
-    pub(super) fn warn_of_unreadable(&self, incoming: &IncomingMessage, prepared: &PreparedPacket) {
+    fn warn_of_unreadable(&self, incoming: &IncomingMessage, prepared: &PreparedPacket) {
         let PreparedPacket { message, destination, jwe, .. } = prepared;
         let route = &self.route.config.name;
         let foreign_id = incoming.message_id.as_deref();
@@ -202,7 +207,7 @@ impl Preparer {
     }
 
     /// Signs and encrypts a new message as the route demands.
-    pub(super) async fn protect(
+    async fn protect(
         &self,
         message: Box<UserMessage>,
         destination: &FormatName,
@@ -228,11 +233,7 @@ impl Preparer {
     }
 
     /// Returns the outgoing queue for a message, and creates what it lacks.
-    pub(super) async fn queue_for(
-        &self,
-        destination: &FormatName,
-        message: &UserMessage,
-    ) -> Result<QueueId, ProtectError> {
+    async fn queue_for(&self, destination: &FormatName, message: &UserMessage) -> Result<QueueId, ProtectError> {
         let awaits_final = message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK));
         self.parts.outgoing.for_messages(destination, awaits_final).await.map_err(no_queue)
     }
@@ -314,7 +315,7 @@ fn not_transparent(why: &Unsendable, incoming: &IncomingMessage) -> ProtectError
     ProtectError::refused(why.to_string(), &format!("{MODE}{signature}"))
 }
 
-pub(super) fn unsendable(why: &Unsendable) -> ProtectError {
+fn unsendable(why: &Unsendable) -> ProtectError {
     let remedy = match why {
         Unsendable::Destination(reason) => return no_destination(reason),
         Unsendable::NoDestination(given) => {
@@ -337,7 +338,7 @@ pub(super) fn unsendable(why: &Unsendable) -> ProtectError {
     ProtectError::refused(why.to_string(), remedy)
 }
 
-pub(super) fn no_queue(why: OutgoingQueueError) -> ProtectError {
+fn no_queue(why: OutgoingQueueError) -> ProtectError {
     match why {
         OutgoingQueueError::Never(reason) => no_destination(&reason),
         OutgoingQueueError::NotNow(reason) => ProtectError::later(reason),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::preparation::unsendable;
+use super::unsendable;
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::encryption::signing::PendingSignature;
 use crate::bridge::routes::return_entry::ReturnEntry;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::frame::Frame;
-use super::preparation::{PreparedPacket, Preparer, unsendable};
+use super::{PreparedPacket, Preparer, unsendable};
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::store_fault::store_fault;

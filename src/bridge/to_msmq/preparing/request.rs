@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use connector_api::{Fault, FaultKind, IncomingMessage, Value};
 
-use super::preparation::{Preparer, no_queue};
+use super::{Preparer, no_queue};
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::services::guid_ids::GuidId;
 use crate::bridge::tracking::queues::outgoing::{NO_CALLED_ADDRESS, QueuePurpose};
