@@ -28,6 +28,8 @@ const IO: &[&str] = &[
 ];
 
 const MSMQ: &str = "crates/msmq/src";
+const SHARING_IO: &[&str] =
+    &["src/bridge/to_msmq/consuming/sharing/ledger_link.rs", "src/bridge/to_msmq/consuming/sharing/resending.rs"];
 
 const RULES: &[Rule] = &[
     // Protocol and security code does no I/O.
@@ -41,6 +43,8 @@ const RULES: &[Rule] = &[
     ban("src/bridge/from_msmq/publishing/machine", IO, &[]),
     ban("src/bridge/to_msmq/consuming/consumer", IO, &[]),
     ban("src/bridge/to_msmq/consuming/consumer", &["crate::net", "crate::store::Store"], &[]),
+    ban("src/bridge/to_msmq/consuming/sharing", IO, SHARING_IO),
+    ban("src/bridge/to_msmq/consuming/sharing", &["crate::net", "crate::store::Store"], SHARING_IO),
     ban("src/bridge/to_msmq/sending/transmitter", IO, &[]),
     ban("src/bridge/tracking/deliveries/tracker", IO, &[]),
     // Only through `crate::mqqb` and `crate::net`, so that the rules below see every use.

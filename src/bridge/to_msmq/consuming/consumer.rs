@@ -6,11 +6,7 @@ mod history;
 mod lookahead;
 mod progress;
 mod queue_watch;
-mod retransmission;
 mod rivals;
-mod roster;
-mod sharing;
-mod takeover;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -27,11 +23,10 @@ pub(crate) use self::history::History;
 use self::lookahead::Lookahead;
 pub(crate) use self::progress::{Observation, Tally};
 pub(crate) use self::queue_watch::QueueWatch;
-pub(crate) use self::retransmission::{REPEAT_INTERVAL, Retransmission};
 pub(crate) use self::rivals::Rivals;
-pub(crate) use self::sharing::{LEDGER_TIMEOUT, Sharing, SharingAction, SharingEvent};
 use self::window::Window;
 pub(crate) use self::window::WindowLimits;
+use super::sharing::{Sharing, SharingAction, SharingEvent};
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::tracking::deliveries::tracker::{ChannelId, ChannelOptions, DeliveryTracker, EntryNumber};
 use crate::bridge::tracking::deliveries::{Attempt, DeliveryIdentity};
@@ -43,7 +38,7 @@ use crate::store::QueueId;
 /// The most bytes that may be waiting for a store commit.
 const MAX_STORING_BYTES: usize = 8 << 20;
 /// Bytes of deliveries that a blocked route holds. Beyond this it stops receiving, which stalls its connection.
-const MAX_BACKLOG_BYTES: usize = 32 << 20;
+pub(super) const MAX_BACKLOG_BYTES: usize = 32 << 20;
 /// After being blocked this long, a route drops the buffered bodies and receives again. The broker must redeliver
 /// those.
 const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(5);

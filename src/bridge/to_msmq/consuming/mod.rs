@@ -1,4 +1,12 @@
-//! Consumes deliveries from a broker and stores them for their destinations. `consumer` decides, `intake` does the I/O.
+//! Consumes deliveries from a broker and stores them for their destinations. `consumer` decides, and `task` does the I/O.
 
 pub(crate) mod consumer;
+pub(crate) mod sharing;
 pub(crate) mod task;
+
+use connector_api::{Connector, Fault};
+
+/// Returns the fault behind an error of an inlet or a ledger, whose addresses come from the configuration.
+fn broker_fault(connector: &dyn Connector, error: &dyn std::error::Error) -> Fault {
+    connector.fault(&error.to_string()).without_content()
+}

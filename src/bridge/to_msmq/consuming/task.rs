@@ -4,8 +4,6 @@ mod burst;
 mod channel;
 mod factory;
 mod inspection;
-mod resending;
-mod shared_ledger;
 mod signing;
 mod unsendable;
 
@@ -19,14 +17,14 @@ use tokio::task::JoinSet;
 
 use self::burst::StoreCompletion;
 pub(crate) use self::factory::ConsumerFactory;
-use self::resending::TakeoverSession;
-use self::shared_ledger::{LedgerClient, LedgerLink};
 use self::signing::Packet;
 use self::unsendable::UnsendableDeliveries;
 use super::consumer::{
-    CloseReason, ConsumerOptions, Event, Gate, Hold, PreparedMessage, Rivals, Sharing, TranslationJob,
-    no_acknowledgment,
+    CloseReason, ConsumerOptions, Event, Gate, Hold, PreparedMessage, Rivals, TranslationJob, no_acknowledgment,
 };
+use super::sharing::Sharing;
+use super::sharing::ledger_link::{LedgerClient, LedgerLink};
+use super::sharing::resending::TakeoverSession;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::routes::sharing::SharingView;
 use crate::bridge::services::Services;
@@ -292,11 +290,6 @@ impl ConsumerTask {
     fn fail(&self, fault: Fault) {
         self.services.states.fail(&self.route.config.name, fault, self.services.clock.unix_now());
     }
-}
-
-/// Returns the fault behind an error of an inlet or a ledger, whose addresses come from the configuration.
-fn broker_fault(connector: &dyn Connector, error: &dyn std::error::Error) -> Fault {
-    connector.fault(&error.to_string()).without_content()
 }
 
 async fn unless_stopped<T>(stop: &mut Stop, work: impl Future<Output = T>) -> Option<T> {

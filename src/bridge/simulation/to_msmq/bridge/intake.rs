@@ -14,8 +14,9 @@ use crate::bridge::simulation::to_msmq::disk::Disk;
 use crate::bridge::simulation::to_msmq::{BASE_PREFETCH, World, number};
 use crate::bridge::to_msmq::consuming::consumer::{
     Action, CloseReason, Consumer, ConsumerOptions, Event, GateOptions, History, Hold, Prefetch, PreparedMessage,
-    SharingAction, TranslationJob, WindowLimits,
+    TranslationJob, WindowLimits,
 };
+use crate::bridge::to_msmq::consuming::sharing::SharingAction;
 use crate::bridge::tracking::deliveries::Fingerprinter;
 use crate::bridge::tracking::deliveries::tracker::{ChannelOptions, DeliveryTracker};
 use crate::bridge::translate::{TranslationContext, encode, to_msmq};

@@ -6,9 +6,8 @@ use rand::RngExt;
 
 use super::Io;
 use crate::bridge::simulation::to_msmq::{BASE_PREFETCH, World, number};
-use crate::bridge::to_msmq::consuming::consumer::{
-    REPEAT_INTERVAL, Retransmission, Sharing, SharingAction, SharingEvent,
-};
+use crate::bridge::to_msmq::consuming::sharing::retransmission::{REPEAT_INTERVAL, Retransmission};
+use crate::bridge::to_msmq::consuming::sharing::{Sharing, SharingAction, SharingEvent};
 use crate::bridge::tracking::deliveries::Fingerprinter;
 use crate::bridge::tracking::deliveries::ledger::{Note, Presence, Role};
 use crate::mqqb::Moment;

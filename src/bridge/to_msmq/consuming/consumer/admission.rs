@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use connector_api::Delivery;
 
-use super::sharing::Resend;
 use super::{
     Action, Consumer, Lookahead, MAX_BACKLOG_BYTES, OVERFLOW_TIMEOUT, Sharing, TranslationJob, deduct_waiting, size,
 };
+use crate::bridge::to_msmq::consuming::sharing::Resend;
 use crate::bridge::tracking::deliveries::DeliveryIdentity;
 use crate::bridge::tracking::deliveries::ledger::SentMessage;
 use crate::bridge::tracking::deliveries::tracker::{Admission, DeliveryTracker, Evidence};

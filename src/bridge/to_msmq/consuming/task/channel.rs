@@ -13,16 +13,17 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
 
 use super::burst::{Burst, StoreCompletion};
-use super::shared_ledger::{LedgerClient, LedgerLink};
 use super::signing::{Batch, Packet, SigningQueue};
-use super::{ConsumerTask, OpenChannel, RouteRun, broker_fault};
+use super::{ConsumerTask, LedgerClient, LedgerLink, OpenChannel, RouteRun};
 use crate::bridge::routes::sharing::Conflict;
 use crate::bridge::services::fairness;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::services::store_fault::hung_disk;
+use crate::bridge::to_msmq::consuming::broker_fault;
 use crate::bridge::to_msmq::consuming::consumer::{
-    Action, CloseReason, Conditions, Consumer, Event, Hold, PreparedMessage, QueueWatch, Rivals, SharingAction,
+    Action, CloseReason, Conditions, Consumer, Event, Hold, PreparedMessage, QueueWatch, Rivals,
 };
+use crate::bridge::to_msmq::consuming::sharing::SharingAction;
 use crate::bridge::tracking::deliveries::Attempt;
 use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;
 use crate::mqqb::Moment;

@@ -4,13 +4,12 @@ use std::sync::atomic::Ordering;
 
 use connector_api::{Fault, Inlet, InletOptions, QueueCounts};
 
-use super::resending::TakeoverSession;
-use super::{ConsumerTask, RouteRun};
+use super::{ConsumerTask, RouteRun, Sharing, TakeoverSession};
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::store_fault::{hung_disk, store_fault};
 use crate::bridge::to_msmq::consuming::consumer::{
-    Changes, Conditions, Gate, GateOptions, History, Hold, Inspection, Prefetch, Sharing, TranslationJob, WindowLimits,
+    Changes, Conditions, Gate, GateOptions, History, Hold, Inspection, Prefetch, TranslationJob, WindowLimits,
 };
 use crate::config::Destination;
 use crate::store::{QueueId, StoreError};

@@ -1,11 +1,20 @@
 //! A consumer's part in the [shared ledger](crate::bridge::tracking::deliveries::ledger) of its route, for the life of one channel.
+//!
+//! Only a route that several bridges share runs this folder. `roster` decides whose turn it is to consume, and `takeover`
+//! what to resend for a bridge that has failed. `ledger_link` and `resending` do the I/O.
+
+pub(super) mod ledger_link;
+pub(super) mod resending;
+pub(crate) mod retransmission;
+mod roster;
+mod takeover;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::roster::Roster;
-use super::takeover::Takeover;
+use self::roster::Roster;
+use self::takeover::Takeover;
 use crate::bridge::tracking::deliveries::Source;
 use crate::bridge::tracking::deliveries::ledger::{
     Change, Entry, EntryKind, InvalidEntry, Ledger, ListedMessage, Note, Presence, SentMessage,
@@ -47,7 +56,7 @@ pub(crate) enum SharingAction {
     Verify(Bytes),
     /// Like `Append`, for a note on which no message waits.
     Announce(Bytes),
-    /// Begin to consume, with [`Gate::take`](super::Gate::take).
+    /// Begin to consume, with [`Gate::take`](super::consumer::Gate::take).
     Subscribe,
     /// Tell the destination that its final acknowledgments have been processed.
     SettleFinalAcks,

@@ -145,7 +145,7 @@ impl Roster {
         self.peers.values().any(|peer| peer.presence.role != Role::Standby)
     }
 
-    pub(super) fn on_subscribed(&mut self) {
+    pub(crate) fn on_subscribed(&mut self) {
         self.subscribe_by = None;
         self.counts = None;
         self.forget_consumers();

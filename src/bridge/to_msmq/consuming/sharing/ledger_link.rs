@@ -12,14 +12,15 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{mpsc, watch};
 
-use super::broker_fault;
 use super::resending::TakeoverSession;
+use super::{LEDGER_TIMEOUT, Sharing, SharingAction, SharingEvent};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::Services;
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::peers::connections::Connections;
 use crate::bridge::services::peers::reachability::Machines;
-use crate::bridge::to_msmq::consuming::consumer::{Event, LEDGER_TIMEOUT, Sharing, SharingAction, SharingEvent};
+use crate::bridge::to_msmq::consuming::broker_fault;
+use crate::bridge::to_msmq::consuming::consumer::Event;
 use crate::bridge::tracking::acks::received::AckReceiver;
 use crate::bridge::tracking::acks::takeovers::{Interest, SharedVerdict, Subscription, TakenAck};
 use crate::bridge::tracking::deliveries::ledger::{Presence, Tail};

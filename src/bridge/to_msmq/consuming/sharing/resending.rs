@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::shared_ledger::{LedgerClient, LedgerLink, MAX_ACKNOWLEDGMENTS};
+use super::SharingEvent;
+use super::ledger_link::{LedgerClient, LedgerLink, MAX_ACKNOWLEDGMENTS};
+use super::retransmission::{REPEAT_INTERVAL, Retransmission};
 use crate::bridge::services::peers::addressing::addressed;
 use crate::bridge::services::peers::connections::Connections;
 use crate::bridge::services::peers::reachability::Machines;
 use crate::bridge::services::stored::read_packet;
-use crate::bridge::to_msmq::consuming::consumer::{
-    Event, REPEAT_INTERVAL, Retransmission, SharingEvent, TranslationJob,
-};
+use crate::bridge::to_msmq::consuming::consumer::{Event, TranslationJob};
 use crate::bridge::to_msmq::preparing::{PreparedPacket, Preparer};
 use crate::bridge::tracking::acks::takeovers::{Interest, Subscription, TakenAck};
 use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;

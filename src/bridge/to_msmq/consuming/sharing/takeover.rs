@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::MAX_BACKLOG_BYTES;
+use crate::bridge::to_msmq::consuming::consumer::MAX_BACKLOG_BYTES;
 use crate::bridge::tracking::deliveries::ledger::SentMessage;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
