@@ -43,6 +43,8 @@ const RULES: &[Rule] = &[
     ban("src/bridge/from_msmq/publishing/machine", IO, &[]),
     ban("src/bridge/to_msmq/consuming/consumer", IO, &[]),
     ban("src/bridge/to_msmq/consuming/consumer", &["crate::net", "crate::store::Store"], &[]),
+    ban("src/bridge/to_msmq/consuming/gate", IO, &[]),
+    ban("src/bridge/to_msmq/consuming/gate", &["crate::net", "crate::store::Store", "Consumer"], &[]),
     ban("src/bridge/to_msmq/consuming/sharing", IO, SHARING_IO),
     ban("src/bridge/to_msmq/consuming/sharing", &["crate::net", "crate::store::Store"], SHARING_IO),
     ban("src/bridge/to_msmq/sending/transmitter", IO, &[]),

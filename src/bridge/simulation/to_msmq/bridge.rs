@@ -18,7 +18,7 @@ use self::ledger_link::{LedgerLink, TakeoverSession};
 use self::refusal::Refusal;
 use super::disk::{Disk, MESSAGE_BYTES, body};
 use super::{Fault, QUEUES, Scenario, World};
-use crate::bridge::to_msmq::consuming::consumer::History;
+use crate::bridge::to_msmq::consuming::gate::History;
 use crate::bridge::tracking::deliveries::tracker::{Action, DeliveryTracker, SendOutcome};
 use crate::bridge::tracking::ids::ordinals::ids_to_skip;
 use crate::config::{ReturnOptions, ReturnRoute, Settings};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{QUEUES, number};
 use crate::bridge::services::stored::read_packet;
-use crate::bridge::to_msmq::consuming::consumer::History;
+use crate::bridge::to_msmq::consuming::gate::History;
 use crate::mqqb::wire::Guid;
 use crate::store::{DeliveryRecord, DeliveryUpdate, Position, QueueId, RowKey, StoredMessage};
 

@@ -1,14 +1,12 @@
 //! Decides what a route from a broker does during the life of one channel. A state machine without I/O.
 
 mod admission;
-mod gate;
-mod history;
 mod lookahead;
 mod progress;
 mod queue_watch;
 mod rivals;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod window;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -18,8 +16,6 @@ use std::time::Duration;
 use connector_api::{Delivery, Fault, FaultKind, IncomingMessage, QueueCounts, Receipt};
 
 use self::admission::{BacklogWait, Inflow};
-pub(crate) use self::gate::{Changes, Conditions, Gate, GateOptions, Hold, Inspection, Prefetch, no_acknowledgment};
-pub(crate) use self::history::History;
 use self::lookahead::Lookahead;
 pub(crate) use self::progress::{Observation, Tally};
 pub(crate) use self::queue_watch::QueueWatch;
@@ -165,7 +161,7 @@ pub(crate) enum CloseReason {
 }
 
 impl CloseReason {
-    const fn is_lack_of_space(&self) -> bool {
+    pub(super) const fn is_lack_of_space(&self) -> bool {
         matches!(self, Self::NoSpace | Self::Overflow(DroppedDeliveries { queue: Some(_), .. }))
     }
 }

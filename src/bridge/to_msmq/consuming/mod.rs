@@ -1,6 +1,9 @@
-//! Consumes deliveries from a broker and stores them for their destinations. `consumer` decides, and `task` does the I/O.
+//! Consumes deliveries from a broker and stores them for their destinations.
+//!
+//! `gate` decides when a route takes messages, `consumer` what one channel does with them, and `task` does the I/O.
 
 pub(crate) mod consumer;
+pub(crate) mod gate;
 pub(crate) mod sharing;
 pub(crate) mod task;
 

@@ -19,9 +19,8 @@ use self::burst::StoreCompletion;
 pub(crate) use self::factory::ConsumerFactory;
 use self::signing::Packet;
 use self::unsendable::UnsendableDeliveries;
-use super::consumer::{
-    CloseReason, ConsumerOptions, Event, Gate, Hold, PreparedMessage, Rivals, TranslationJob, no_acknowledgment,
-};
+use super::consumer::{CloseReason, ConsumerOptions, Event, PreparedMessage, Rivals, TranslationJob};
+use super::gate::{Gate, Hold, no_acknowledgment};
 use super::sharing::Sharing;
 use super::sharing::ledger_link::{LedgerClient, LedgerLink};
 use super::sharing::resending::TakeoverSession;

@@ -3,7 +3,7 @@
 use super::{Io, Write};
 use crate::bridge::simulation::to_msmq::World;
 use crate::bridge::simulation::to_msmq::disk::Disk;
-use crate::bridge::to_msmq::consuming::consumer::{Changes, Conditions, Gate, GateOptions, History, Hold, Prefetch};
+use crate::bridge::to_msmq::consuming::gate::{Changes, Conditions, Gate, GateOptions, History, Hold, Prefetch};
 use crate::bridge::to_msmq::consuming::sharing::Sharing;
 use crate::store::{QueueId, StoreError};
 

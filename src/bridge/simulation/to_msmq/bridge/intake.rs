@@ -13,9 +13,9 @@ use crate::bridge::simulation::to_msmq::broker::place;
 use crate::bridge::simulation::to_msmq::disk::Disk;
 use crate::bridge::simulation::to_msmq::{BASE_PREFETCH, World, number};
 use crate::bridge::to_msmq::consuming::consumer::{
-    Action, CloseReason, Consumer, ConsumerOptions, Event, GateOptions, History, Hold, Prefetch, PreparedMessage,
-    TranslationJob, WindowLimits,
+    Action, CloseReason, Consumer, ConsumerOptions, Event, PreparedMessage, TranslationJob, WindowLimits,
 };
+use crate::bridge::to_msmq::consuming::gate::{GateOptions, History, Hold, Prefetch};
 use crate::bridge::to_msmq::consuming::sharing::SharingAction;
 use crate::bridge::tracking::deliveries::Fingerprinter;
 use crate::bridge::tracking::deliveries::tracker::{ChannelOptions, DeliveryTracker};

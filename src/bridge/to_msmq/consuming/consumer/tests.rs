@@ -1,5 +1,4 @@
-mod gate;
-mod new_sequences;
+pub(crate) mod new_sequences;
 
 use bytes::Bytes;
 use connector_api::{Address, Receipt};

@@ -56,7 +56,7 @@ pub(crate) enum SharingAction {
     Verify(Bytes),
     /// Like `Append`, for a note on which no message waits.
     Announce(Bytes),
-    /// Begin to consume, with [`Gate::take`](super::consumer::Gate::take).
+    /// Begin to consume, with [`Gate::take`](super::gate::Gate::take).
     Subscribe,
     /// Tell the destination that its final acknowledgments have been processed.
     SettleFinalAcks,

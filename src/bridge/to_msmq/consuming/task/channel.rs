@@ -21,8 +21,9 @@ use crate::bridge::services::route_state::RouteState;
 use crate::bridge::services::store_fault::hung_disk;
 use crate::bridge::to_msmq::consuming::broker_fault;
 use crate::bridge::to_msmq::consuming::consumer::{
-    Action, CloseReason, Conditions, Consumer, Event, Hold, PreparedMessage, QueueWatch, Rivals,
+    Action, CloseReason, Consumer, Event, PreparedMessage, QueueWatch, Rivals,
 };
+use crate::bridge::to_msmq::consuming::gate::{Conditions, Hold};
 use crate::bridge::to_msmq::consuming::sharing::SharingAction;
 use crate::bridge::tracking::deliveries::Attempt;
 use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;

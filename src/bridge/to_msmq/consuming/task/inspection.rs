@@ -8,8 +8,9 @@ use super::{ConsumerTask, RouteRun, Sharing, TakeoverSession};
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::store_fault::{hung_disk, store_fault};
-use crate::bridge::to_msmq::consuming::consumer::{
-    Changes, Conditions, Gate, GateOptions, History, Hold, Inspection, Prefetch, TranslationJob, WindowLimits,
+use crate::bridge::to_msmq::consuming::consumer::{TranslationJob, WindowLimits};
+use crate::bridge::to_msmq::consuming::gate::{
+    Changes, Conditions, Gate, GateOptions, History, Hold, Inspection, Prefetch,
 };
 use crate::config::Destination;
 use crate::store::{QueueId, StoreError};

@@ -1,11 +1,7 @@
 //! Rules of the gate that the simulation meets too rarely, or whose only effect is a needless pause.
 
-use super::Rig;
-use super::new_sequences::restored_after;
-use crate::bridge::to_msmq::consuming::consumer::history::Shortage;
-use crate::bridge::to_msmq::consuming::consumer::*;
-use crate::bridge::tracking::deliveries::Source;
-use crate::store::StoreError;
+use super::*;
+use crate::bridge::to_msmq::consuming::consumer::tests::new_sequences::restored_after;
 
 const PREFETCH: u16 = 12;
 const MESSAGE_BYTES: u64 = 100;
@@ -40,18 +36,17 @@ fn the_prefetch_stays_while_a_restored_bridge_has_records_to_resend() {
 
 #[test]
 fn only_a_refused_consumer_is_no_return() {
-    let returns_after = |kind, has_kept_connection, has_had_delivery| {
-        let mut rig = Rig::new();
+    let returns_after = |kind, has_kept_connection, deliveries| {
+        let tracker = DeliveryTracker::default();
+        let mut tally = Tally::default();
+        tally.deliveries = deliveries;
         let mut gate = gate(History::default());
-        gate.take(None, None, &rig.tracker, rig.now);
-        if has_had_delivery {
-            rig.deliver(1);
-        }
-        gate.on_inlet_failed(&Fault::plain(kind, "closed"), has_kept_connection, rig.consumer.tally(), rig.now);
-        gate.take(None, None, &rig.tracker, rig.now).0.returns - 1
+        gate.take(None, None, &tracker, Moment::ZERO);
+        gate.on_inlet_failed(&Fault::plain(kind, "closed"), has_kept_connection, &tally, Moment::ZERO);
+        gate.take(None, None, &tracker, Moment::ZERO).0.returns - 1
     };
-    assert_eq!(returns_after(FaultKind::Other, true, false), 0);
-    assert_eq!(returns_after(FaultKind::Other, true, true), 1);
-    assert_eq!(returns_after(FaultKind::Other, false, false), 1);
-    assert_eq!(returns_after(FaultKind::Connection, true, false), 1);
+    assert_eq!(returns_after(FaultKind::Other, true, 0), 0);
+    assert_eq!(returns_after(FaultKind::Other, true, 1), 1);
+    assert_eq!(returns_after(FaultKind::Other, false, 0), 1);
+    assert_eq!(returns_after(FaultKind::Connection, true, 0), 1);
 }

@@ -17,13 +17,19 @@
 //! order. The prefetch is therefore lowered only for a window that keeps exceeding the room, and such a channel holds its
 //! deliveries until they fit.
 
+mod history;
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind, QueueCounts};
 
-use super::history::{DELIVERY_LIMIT, History, Shortage};
-use super::{CloseReason, MAX_BACKLOG_BYTES, Observation, Sharing, Subscription, Tally, TranslationJob, WindowLimits};
+pub(crate) use self::history::History;
+use self::history::{DELIVERY_LIMIT, Shortage};
+use super::consumer::{CloseReason, MAX_BACKLOG_BYTES, Observation, Subscription, Tally, TranslationJob, WindowLimits};
+use super::sharing::Sharing;
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;
