@@ -6,7 +6,7 @@ use super::foreign::ForeignComputerEntry;
 use super::misaddressed::MisaddressedSessions;
 use super::rejection::{Rejection, TimeLimitKind};
 use super::{RouteEntry, RouteTable};
-use crate::bridge::services::destination_cache::DestinationCache;
+use crate::bridge::routes::destination_cache::DestinationCache;
 use crate::bridge::services::live::Reloadable;
 use crate::config::own_names::OwnNames;
 use crate::config::queue_name::is_destination;

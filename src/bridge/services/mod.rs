@@ -3,7 +3,6 @@
 pub(super) mod backoff;
 pub(super) mod balance;
 pub(super) mod cpu_pool;
-pub(super) mod destination_cache;
 pub(super) mod discard;
 pub(super) mod disk_watch;
 pub(super) mod fairness;
@@ -14,7 +13,6 @@ pub(super) mod peers;
 pub(crate) mod pulled;
 pub(super) mod queue_names;
 pub(super) mod reader_lock;
-pub(super) mod renumbering;
 pub(super) mod replay_command;
 pub(super) mod route_state;
 pub(super) mod store_fault;

@@ -9,7 +9,7 @@ use super::{ConversionResult, ids, signed_headers};
 use crate::bridge::encryption::reencryptor::Resealed;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
-use crate::bridge::services::destination_cache::DestinationCache;
+use crate::bridge::routes::destination_cache::DestinationCache;
 use crate::config::queue_name::short_name;
 use crate::config::{AmqpProperties, BODY_CLASS, ExtensionPolicy, Placeholder, fill};
 use crate::mqqb::wire::{BaseHeader, MessageId, SecurityHeader, SenderId, TransactionHeader, UserMessage, WideText};

@@ -23,12 +23,12 @@ use crate::bridge::services::Services;
 use crate::bridge::services::guid_ids::GuidId;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::peers::connections::Connections;
-use crate::bridge::services::renumbering::renumber;
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::services::tap::{self, DeliveryEncryption};
 use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::deliveries::tracker::EntryNumber;
 use crate::bridge::tracking::ids::ordinals::MessageIdAllocator;
+use crate::bridge::tracking::ids::renumbering::renumber;
 use crate::bridge::tracking::queues::outgoing::{OutgoingQueueError, OutgoingQueues, QueuePurpose};
 use crate::bridge::tracking::requests::{PendingRequest, Requests};
 use crate::bridge::translate::{

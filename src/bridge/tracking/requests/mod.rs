@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use self::table::{Forgotten, Limits, RequestTable};
-use crate::bridge::services::renumbering::renumber;
+use crate::bridge::tracking::ids::renumbering::renumber;
 use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
 use crate::net::{Clock, Stop};
 use crate::store::{CorrelationKey, RequestRecord, Requester, Store, StoreError};
