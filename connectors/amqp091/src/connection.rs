@@ -139,7 +139,13 @@ impl BrokerConnection {
         if self.channels.is_limited() {
             sleep(CHANNEL_RELEASE_DELAY).await;
         }
-        let channel = self.connection.create_channel().await?;
+        let mut lost = self.lost.subscribe();
+        // lapin 4.12 never answers this request if its I/O thread has just ended.
+        let channel = tokio::select! {
+            biased;
+            channel = self.connection.create_channel() => channel?,
+            reason = loss(&mut lost) => return Err(OpenError::Other(reason)),
+        };
         Ok((channel, place.opened()))
     }
 
