@@ -6,12 +6,11 @@ use std::path::Path;
 use crate::source::{self, Search, SourceFile};
 
 /// The files that may search the text of an error.
-const ADAPTERS: [&str; 17] = [
+const ADAPTERS: [&str; 16] = [
     // Brokers use one code for several causes.
     "connectors/amqp091/src/channels.rs",
     "connectors/amqp091/src/entity_checks.rs",
     "connectors/amqp091/src/error.rs",
-    "connectors/amqp091/src/replicas.rs",
     "connectors/amqp10/src/address.rs",
     "connectors/amqp10/src/error.rs",
     "connectors/amqp10/src/outcome.rs",

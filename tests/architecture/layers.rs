@@ -32,6 +32,14 @@ const BRIDGE: &[&[&str]] = &[
     &["runtime"],
 ];
 
+/// The folders of `src/bridge` that have layers of their own.
+const GROUPS: &[(&str, &[&[&str]])] = &[
+    ("tracking", &[&["deliveries", "ids"], &["queues", "requests"], &["acks"]]),
+    ("from_msmq", &[&["receiving", "pulling", "publishing"]]),
+    ("to_msmq", &[&["preparing"], &["consuming", "sending"]]),
+    ("operator", &[&["queue_admin", "explain", "review"], &["status"]]),
+];
+
 /// Returns each import between the children of `parent` that does not point to a lower layer. A name that is in no layer,
 /// such as a re-export of `parent`, is reported too: it would hide the real dependency.
 fn violations(parent: &[&str], layers: &[&[&str]]) -> BTreeSet<String> {
@@ -48,7 +56,7 @@ fn violations(parent: &[&str], layers: &[&[&str]]) -> BTreeSet<String> {
             }
         }
     }
-    assert!(checked > 100, "only {checked} imports were found");
+    assert!(checked > 20, "only {checked} imports were found");
     found
 }
 
@@ -60,6 +68,24 @@ fn the_modules_of_the_crate_import_only_lower_layers() {
 #[test]
 fn the_modules_of_the_bridge_import_only_lower_layers() {
     assert_eq!(violations(&["bridge"], BRIDGE), BTreeSet::new());
+    for (group, layers) in GROUPS {
+        assert_eq!(violations(&["bridge", group], layers), BTreeSet::new());
+    }
+}
+
+#[test]
+fn the_files_of_the_connector_for_amqp_0_9_1_do_not_import_each_other_in_a_circle() {
+    let mut imports = BTreeSet::new();
+    for source in source::read("connectors/amqp091") {
+        let imported = source.paths.iter().filter(|path| path[0] == "crate").filter_map(|path| path.get(1));
+        imports.extend(imported.filter_map(|to| Some((source.module.first()?, to))).filter(|(from, to)| from != to));
+    }
+    assert!(imports.len() > 50, "only {} imports were found", imports.len());
+    // An import of a file that imports nothing is in no circle.
+    while let Some(last) = imports.iter().find(|(_, to)| imports.iter().all(|(from, _)| from != to)).copied() {
+        imports.remove(&last);
+    }
+    assert_eq!(imports, BTreeSet::new());
 }
 
 #[test]

@@ -49,6 +49,12 @@ const RULES: &[Rule] = &[
     ban("src/bridge/to_msmq/consuming/sharing", &["crate::net", "crate::store::Store"], SHARING_IO),
     ban("src/bridge/to_msmq/sending/transmitter", IO, &[]),
     ban("src/bridge/tracking/deliveries/tracker", IO, &[]),
+    // An operator's tools use what a route is made of, and never its task.
+    ban(
+        "src/bridge/operator",
+        &["to_msmq::consuming", "sending::sender", "pulling::task", "publishing::forwarder", "receiving::ingress"],
+        &[],
+    ),
     // Only through `crate::mqqb` and `crate::net`, so that the rules below see every use.
     ban("src", &["msmq::net", "msmq::session"], &["src/lib.rs"]),
     ban("src/store", &["crate::config", "crate::net", "crate::mqqb::session"], &[]),

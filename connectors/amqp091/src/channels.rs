@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use connector_api::{Fault, FaultKind};
 
-use crate::pool::OpenError;
+use crate::error::OpenError;
 
 /// The channel count and limit of one connection.
 ///

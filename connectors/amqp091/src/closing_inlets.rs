@@ -12,9 +12,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use crate::barrier;
 use crate::connection::loss;
-use crate::deliveries::ChannelDeliveries;
+use crate::deliveries::{ChannelDeliveries, barrier};
 
 /// How long to wait for a delivery that has left the queue but has not arrived yet.
 const IN_TRANSIT_TIMEOUT: Duration = Duration::from_millis(100);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use connector_api::{BrokerConfig, BrokerUri, ClientCertificate};
 
-use crate::ConfigError;
+use crate::error::ConfigError;
 use crate::settings::{CONNECT_TIMEOUT, Settings};
 
 /// The settings for one RabbitMQ broker, or for several nodes of one cluster.

@@ -21,12 +21,10 @@ use crate::backlog::Backlog;
 use crate::channels::{ChannelLimiter, ChannelPermit};
 use crate::cork::WriteCork;
 use crate::deliveries::ChannelDeliveries;
-use crate::error::{ConnectError, ConnectStage};
-use crate::pool::OpenError;
+use crate::error::{ConnectError, ConnectStage, OpenError};
 use crate::runtime::SanitizingRuntime;
 use crate::sanitize::SanitizedStream;
-use crate::settings::Settings;
-use crate::supervised::ConnectionPurpose;
+use crate::settings::{ConnectionPurpose, Settings};
 use crate::{login, tls};
 
 /// How long the broker may still count a channel against its limits after the channel was closed.

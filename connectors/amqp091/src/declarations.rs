@@ -15,10 +15,10 @@ use tokio::sync::Semaphore;
 use tokio::time::{Sleep, sleep, timeout};
 
 use crate::connection::BrokerConnection;
-use crate::pool::OpenError;
-use crate::settings::{CONNECT_TIMEOUT, Settings};
+use crate::error::{CONNECTION_LOST, OpenError};
+use crate::reported;
+use crate::settings::{CONNECT_TIMEOUT, PROBE_CLOSE_LIMIT, Settings};
 use crate::topology::{DeclareError, Declarer};
-use crate::{CONNECTION_LOST, PROBE_CLOSE_LIMIT, reported};
 
 /// Maximum number of routes that declare concurrently. Each needs its own connection.
 const CONCURRENCY: usize = 4;

@@ -1,5 +1,7 @@
 //! Tracks and settles the deliveries of one channel.
 
+pub(crate) mod barrier;
+
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -12,7 +14,6 @@ use tokio::sync::{Notify, OnceCell};
 use tokio::time::sleep;
 
 use crate::backlog::{Backlog, ChannelBacklog};
-use crate::barrier;
 use crate::channels::ChannelPermit;
 
 /// The queue that a channel consumes from.

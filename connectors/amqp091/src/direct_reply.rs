@@ -17,8 +17,9 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::connection::BrokerConnection;
-use crate::entity_checks::{inspect, refuses_access};
+use crate::entity_checks::refuses_access;
 use crate::error::describe;
+use crate::passive::inspect;
 use crate::reported;
 use crate::settings::Settings;
 

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{BrokerEntity, Fault, FaultKind, QueueCounts, Reporter};
-use lapin::options::{BasicConsumeOptions, BasicQosOptions, ExchangeDeclareOptions, QueueDeclareOptions};
+use lapin::options::{BasicConsumeOptions, BasicQosOptions};
 use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
-use lapin::{Channel, ErrorKind, ExchangeKind, Queue};
+use lapin::{Channel, ErrorKind};
 
 use crate::connection::BrokerConnection;
-use crate::error::{absence, describe};
-use crate::pool::OpenError;
+use crate::error::{OpenError, absence, describe};
+use crate::passive::{inspect, look};
 
 /// A consumer that is counted this often is not one whose channel has just closed.
 const CONSUMER_POLLS: u32 = 20;
@@ -67,25 +67,6 @@ const NO_PERMISSION_HINT: &str = "; the user has no permission for it, or Rabbit
 pub(crate) fn refuses_access(error: &lapin::Error) -> bool {
     let ErrorKind::ProtocolError(refusal) = error.kind() else { return false };
     matches!(refusal.kind(), AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED))
-}
-
-/// Checks that the exchange or queue exists. A passive declaration changes nothing, and most releases do not require
-/// the configure permission for it.
-pub(crate) async fn look(channel: &Channel, place: &BrokerEntity, name: ShortString) -> lapin::Result<()> {
-    match place {
-        BrokerEntity::Exchange(_) => {
-            let passive = ExchangeDeclareOptions { passive: true, ..ExchangeDeclareOptions::default() };
-            // A passive declaration ignores the exchange type.
-            channel.exchange_declare(name, ExchangeKind::Direct, passive, FieldTable::default()).await
-        }
-        BrokerEntity::Queue(_) => inspect(channel, &name).await.map(drop),
-    }
-}
-
-/// Counts the ready messages and the consumers of a queue.
-pub(crate) async fn inspect(channel: &Channel, queue: &ShortString) -> lapin::Result<Queue> {
-    let passive = QueueDeclareOptions { passive: true, ..QueueDeclareOptions::default() };
-    channel.queue_declare(queue.clone(), passive, FieldTable::default()).await
 }
 
 pub(crate) async fn counts(channel: &Channel, queue: &ShortString) -> lapin::Result<QueueCounts> {

@@ -25,6 +25,29 @@ pub enum ConfigError {
     NoCertificateForLogin,
 }
 
+/// The reason why an outlet or inlet could not be opened on a connection.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OpenError {
+    /// All channel numbers of the connection are in use.
+    #[error("{NO_CHANNEL}")]
+    Full,
+    /// The connection has reached the channel limit learned when the broker closed the previous one.
+    #[error("{NO_CHANNEL}")]
+    Limited,
+    /// Any other failure; retried after a delay.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<lapin::Error> for OpenError {
+    fn from(error: lapin::Error) -> Self {
+        if matches!(error.kind(), ErrorKind::ChannelsLimitReached) { Self::Full } else { Self::Other(describe(&error)) }
+    }
+}
+
+/// The reason reported when the connection is lost while a channel is being opened.
+pub(crate) const CONNECTION_LOST: &str = "connection lost";
+const NO_CHANNEL: &str = "all channels of the connection are in use";
 const GRANT_HOST: &str = "grant it with rabbitmqctl set_permissions -p, or correct the URI";
 
 /// An allowance for the rest of the login's frame, mostly the client properties.
@@ -371,6 +394,11 @@ pub(crate) fn is_follow_on_error(error: &lapin::Error) -> bool {
     matches!(error.kind(), InvalidChannel(_) | InvalidChannelState(..) | InvalidConnectionState(_))
 }
 
+/// Returns whether the broker has refused a reader for lack of a replica. Its reply code and words depend on the version.
+pub(crate) fn lacks_replica(reason: &str) -> bool {
+    reason.contains("replica on the local node")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -404,5 +432,12 @@ mod tests {
         ] {
             assert_eq!(without_user(text), expected);
         }
+    }
+
+    #[test]
+    fn a_missing_replica_is_recognised_in_the_words_of_rabbitmq_3_and_4() {
+        assert!(lacks_replica("does not have a replica on the local node"));
+        assert!(lacks_replica("does not have a running replica on the local node"));
+        assert!(!lacks_replica("no queue 'q' in vhost '/'"));
     }
 }

@@ -22,10 +22,9 @@ use crate::closing_inlets::ClosingInlets;
 use crate::connection::{BrokerConnection, loss};
 use crate::decode::incoming;
 use crate::deliveries::{ChannelDeliveries, ConsumedQueue};
-use crate::error::{closed_channel, fault_of};
-use crate::pool::OpenError;
+use crate::error::{CONNECTION_LOST, OpenError, closed_channel, fault_of};
 use crate::route_failures::RouteFailures;
-use crate::{CONNECTION_LOST, entity_checks, large_properties, reported};
+use crate::{entity_checks, large_properties, passive, reported};
 
 /// How long to wait for the supervisor's periodic check to report why a connection was lost.
 const LOSS_LIMIT: Duration = Duration::from_secs(3);
@@ -134,7 +133,7 @@ async fn may_be_stream(deliveries: &ChannelDeliveries, consumer: &mut Peekable<C
     tokio::select! {
         biased;
         Some(false) = has_offset => Ok(false),
-        queue = entity_checks::inspect(&deliveries.channel, &deliveries.source.queue) => Ok(queue?.consumer_count() == 0),
+        queue = passive::inspect(&deliveries.channel, &deliveries.source.queue) => Ok(queue?.consumer_count() == 0),
     }
 }
 

@@ -21,7 +21,6 @@
 
 mod attribution;
 mod backlog;
-mod barrier;
 mod burst;
 mod channels;
 mod closing_inlets;
@@ -43,6 +42,7 @@ mod login;
 mod on_demand;
 mod opening;
 mod outlet;
+mod passive;
 mod pool;
 mod pool_status;
 mod publisher;
@@ -84,9 +84,8 @@ use crate::on_demand::OnDemandOutlet;
 use crate::outlet::OutletOpener;
 use crate::pool::ConnectionPool;
 use crate::replicas::ReadingPools;
-use crate::settings::{CONNECT_TIMEOUT, Settings};
+use crate::settings::{CONNECT_TIMEOUT, ConnectionPurpose, PROBE_CLOSE_LIMIT, Settings};
 use crate::stream::Start;
-use crate::supervised::ConnectionPurpose;
 
 /// Log targets to silence: lapin duplicates this crate's events, and logs returned messages with their bodies.
 pub const CHATTY_LOG_TARGETS: [&str; 1] = ["lapin"];
@@ -94,12 +93,6 @@ pub const CHATTY_LOG_TARGETS: [&str; 1] = ["lapin"];
 /// The number of outlets that open their channel at once and keep it. With so few, an idle channel costs little, and a
 /// channel limit of the broker shows before the first message.
 const STANDING_OUTLETS: usize = 32;
-
-/// Timeout for closing a probe's connection.
-const PROBE_CLOSE_LIMIT: Duration = Duration::from_millis(500);
-
-/// The reason reported when the connection is lost while a channel is being opened.
-const CONNECTION_LOST: &str = "connection lost";
 
 /// The connector for one configured RabbitMQ broker or cluster.
 pub struct Amqp091Connector {
@@ -170,7 +163,7 @@ impl Amqp091Connector {
         question: impl FnOnce(Arc<BrokerConnection>) -> A,
     ) -> Result<T, String>
     where
-        A: Future<Output = Result<T, pool::OpenError>>,
+        A: Future<Output = Result<T, error::OpenError>>,
     {
         let share = limit / 2;
         let link = Arc::new(self.visit(share).await?);

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 
 use crate::closing_inlets::ClosingInlets;
-use crate::pool::OpenError;
+use crate::error::OpenError;
 
 type OpenResult = Result<Box<dyn Inlet>, OpenError>;
 

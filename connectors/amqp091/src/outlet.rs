@@ -10,7 +10,6 @@ use lapin::Channel;
 use lapin::options::ConfirmSelectOptions;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::CONNECTION_LOST;
 use crate::burst::Burst;
 use crate::channels::ChannelPermit;
 use crate::confirm::ConfirmFuture;
@@ -19,7 +18,8 @@ use crate::cork::WriteCork;
 use crate::declarations::Declarations;
 use crate::direct_reply::{DirectReplies, is_direct_reply};
 use crate::encode::Publish;
-use crate::pool::{ConnectionPool, OpenError};
+use crate::error::{CONNECTION_LOST, OpenError};
+use crate::pool::ConnectionPool;
 use crate::publisher::{ConfirmTimeout, Publisher, write};
 
 /// An outlet with its own channel.

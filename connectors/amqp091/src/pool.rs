@@ -1,51 +1,23 @@
 //! The pool of a connector's connections for one purpose: publishing or consuming.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind, Status, reconnect};
 use futures_util::future::join_all;
-use lapin::ErrorKind;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::connection::{BrokerConnection, CHANNEL_RELEASE_DELAY};
-use crate::error::describe;
+use crate::error::OpenError;
 use crate::pool_status::PoolStatus;
 use crate::route_failures::RouteFailures;
-use crate::settings::Settings;
-use crate::supervised::{ConnectionPurpose, SupervisedConnection};
+use crate::settings::{ConnectionPurpose, Settings};
+use crate::supervised::SupervisedConnection;
 
 /// How long to wait for an additional connection before checking the earlier ones for a free channel again.
 const EXTRA_CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The reason why an outlet or inlet could not be opened on a connection.
-#[derive(Debug)]
-pub(crate) enum OpenError {
-    /// All channel numbers of the connection are in use.
-    Full,
-    /// The connection has reached the channel limit learned when the broker closed the previous one.
-    Limited,
-    /// Any other failure; retried after a delay.
-    Other(String),
-}
-
-impl From<lapin::Error> for OpenError {
-    fn from(error: lapin::Error) -> Self {
-        if matches!(error.kind(), ErrorKind::ChannelsLimitReached) { Self::Full } else { Self::Other(describe(&error)) }
-    }
-}
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Full | Self::Limited => "all channels of the connection are in use",
-            Self::Other(reason) => reason,
-        })
-    }
-}
 
 /// A pool of connections that grows when channels run out. Each outlet and inlet needs a channel, and RabbitMQ allows
 /// 2,047 per connection by default. Outlets are spread over more connections earlier, if the broker allows them: see

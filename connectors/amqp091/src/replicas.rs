@@ -11,16 +11,11 @@ use futures_util::future::join_all;
 
 use crate::connection::BrokerConnection;
 use crate::declarations::Declarations;
+use crate::error::lacks_replica;
 use crate::pool::ConnectionPool;
 use crate::reported;
-use crate::settings::Settings;
+use crate::settings::{ConnectionPurpose, Settings};
 use crate::stream::{self, Start};
-use crate::supervised::ConnectionPurpose;
-
-/// Returns whether the broker has refused a reader for lack of a replica. Its reply code and words depend on the version.
-pub(crate) fn lacks_replica(reason: &str) -> bool {
-    reason.contains("replica on the local node")
-}
 
 pub(crate) struct ReadingPools {
     settings: Arc<Settings>,
@@ -107,17 +102,5 @@ impl ReadingPools {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_missing_replica_is_recognised_in_the_words_of_rabbitmq_3_and_4() {
-        assert!(lacks_replica("does not have a replica on the local node"));
-        assert!(lacks_replica("does not have a running replica on the local node"));
-        assert!(!lacks_replica("no queue 'q' in vhost '/'"));
     }
 }

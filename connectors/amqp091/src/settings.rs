@@ -4,6 +4,30 @@ use std::time::{Duration, UNIX_EPOCH};
 use connector_api::{BrokerConfig, Credentials, Reporter, SharedCredentials};
 
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for closing a probe's connection.
+pub(crate) const PROBE_CLOSE_LIMIT: Duration = Duration::from_millis(500);
+
+/// The purpose of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConnectionPurpose {
+    Publishing,
+    Consuming,
+    /// Reading streams. It tries the URI with this index first.
+    Reading(usize),
+    Probing,
+}
+
+impl ConnectionPurpose {
+    /// Returns the name used in logs.
+    pub(crate) const fn word(self) -> &'static str {
+        match self {
+            Self::Publishing => "publishing",
+            Self::Consuming => "consuming",
+            Self::Reading(_) => "reading",
+            Self::Probing => "probing",
+        }
+    }
+}
 
 /// The connection settings of a connector.
 #[derive(Clone, Debug)]

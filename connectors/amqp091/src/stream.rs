@@ -17,14 +17,11 @@ use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{Channel, Consumer};
 use tokio::time::{Sleep, sleep};
 
-use crate::CONNECTION_LOST;
 use crate::channels::ChannelPermit;
 use crate::connection::{BrokerConnection, loss};
 use crate::decode::incoming;
-use crate::error::{absence, closed_channel, describe, fault_of};
+use crate::error::{CONNECTION_LOST, OpenError, absence, closed_channel, describe, fault_of, lacks_replica};
 use crate::inlet::consumer_tag;
-use crate::pool::OpenError;
-use crate::replicas::lacks_replica;
 use crate::reported;
 
 /// A stream removes nothing on an acknowledgment. It only sends more entries.

@@ -13,34 +13,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::channels::ChannelLimit;
 use crate::connection::BrokerConnection;
 use crate::pool_status::PoolStatus;
-use crate::settings::Settings;
+use crate::settings::{ConnectionPurpose, Settings};
 use crate::supervisor::{CLOSE_LIMIT, SharedStatus, Supervisor};
 
 /// The number of outlets beyond which another connection is preferred. For each frame that it sends, lapin 4.12 checks
 /// every channel of the connection.
 const PREFERRED_OUTLETS: usize = 128;
-
-/// The purpose of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ConnectionPurpose {
-    Publishing,
-    Consuming,
-    /// Reading streams. It tries the URI with this index first.
-    Reading(usize),
-    Probing,
-}
-
-impl ConnectionPurpose {
-    /// Returns the name used in logs.
-    pub(crate) const fn word(self) -> &'static str {
-        match self {
-            Self::Publishing => "publishing",
-            Self::Consuming => "consuming",
-            Self::Reading(_) => "reading",
-            Self::Probing => "probing",
-        }
-    }
-}
 
 /// The lifecycle state of a supervised connection.
 enum Lifecycle {

@@ -14,8 +14,7 @@ use crate::channels::{ChannelLimit, ChannelLimiter};
 use crate::connection::BrokerConnection;
 use crate::error::fault_of;
 use crate::pool_status::PoolStatus;
-use crate::settings::Settings;
-use crate::supervised::ConnectionPurpose;
+use crate::settings::{ConnectionPurpose, Settings};
 use crate::{backlog, token_renewal};
 
 /// Timeout for closing a connection gracefully.

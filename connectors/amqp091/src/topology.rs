@@ -8,8 +8,9 @@ use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{Channel, Connection, ErrorKind, ExchangeKind};
 use tokio::sync::Mutex;
 
-use crate::entity_checks::{look, refuses_access};
+use crate::entity_checks::refuses_access;
 use crate::error::{describe, fault_of};
+use crate::passive::look;
 
 /// An error while declaring a route's topology.
 #[derive(Debug)]

@@ -11,8 +11,8 @@ use lapin::options::{BasicConsumeOptions, BasicQosOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use tokio::time::{sleep, timeout};
 
-use crate::deliveries::ChannelDeliveries;
-use crate::entity_checks;
+use super::ChannelDeliveries;
+use crate::passive::inspect;
 
 /// RabbitMQ's default for `quorum_commands_soft_limit`.
 pub(crate) const SOFT_LIMIT: u64 = 32;
@@ -47,7 +47,7 @@ pub(crate) async fn wait_for_replacements(deliveries: &ChannelDeliveries) {
 }
 
 async fn is_empty(deliveries: &ChannelDeliveries) -> lapin::Result<bool> {
-    let queue = entity_checks::inspect(&deliveries.channel, &deliveries.source.queue).await?;
+    let queue = inspect(&deliveries.channel, &deliveries.source.queue).await?;
     // A quorum queue that is too busy to answer reports no messages and no consumers.
     Ok(queue.message_count() == 0 && queue.consumer_count() > 0)
 }
@@ -67,7 +67,7 @@ async fn observe(deliveries: &ChannelDeliveries, probe: &mut Option<Consumer>) -
             let options = BasicConsumeOptions::default();
             *probe = Some(channel.basic_consume(source.queue.clone(), PROBE_TAG.into(), options, arguments).await?);
             // `consume-ok` is sent before the queue has answered.
-            return entity_checks::inspect(channel, &source.queue).await.map(drop);
+            return inspect(channel, &source.queue).await.map(drop);
         }
         was_empty = is_empty;
         sleep(POLL).await;
