@@ -126,7 +126,6 @@ impl Bridge {
             active_routes: active_routes.clone(),
             internal: internal.clone(),
             sessions: sessions.clone(),
-            services: &services,
             reconnects: reconnects.clone(),
             decryptor: keys.decryptor.clone(),
             directory: directory.clone(),
@@ -237,7 +236,7 @@ struct QueueLayer {
 
 impl QueueLayer {
     async fn open(
-        services: &Services,
+        services: &Arc<Services>,
         (config, options): (&Config, &Options),
         own: Guid,
         routing: &RoutingLayer,
@@ -368,7 +367,6 @@ impl QueueLayer {
             deliveries: self.deliveries.clone(),
             dead_letter_quota: config.store.dead_letter_quota,
             clock: services.clock,
-            cpu_pool: services.cpu_pool.clone(),
             stop: stop.clone(),
             refused_quota: self.refused_quota,
             services,

@@ -10,7 +10,7 @@ use connector_api::{Fault, FaultKind};
 use crate::config::files::{MAX_FILE_SIZE, read_any};
 use crate::features::kerberos;
 use crate::mqqb::remote::{Access, Ntlm, SecurityContext, SecurityError};
-use crate::net::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
+use crate::net::{Anonymous, Clock, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
 use futures_util::future::BoxFuture;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
@@ -21,7 +21,6 @@ use crate::config::Password;
 use crate::config::machines::{MAPPER_PORT, MachineConfig, MachineLogin, PullSource};
 use crate::config::queue_name::is_journal;
 use crate::mqqb::wire::{Guid, QueuePath, QueueSuffix};
-use crate::net::Clock;
 use crate::telemetry::text::span;
 
 /// The computer name that Windows logs for the bridge's NTLM logins.

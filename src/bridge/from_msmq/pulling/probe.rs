@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::mqqb::remote::{RemoteMessage, SecurityError};
-use crate::net::{QueueBrowser, RemoteError, RemoteErrorKind, RemoteLogin, RemoteTrace};
+use crate::net::{Clock, QueueBrowser, RemoteError, RemoteErrorKind, RemoteLogin, RemoteTrace};
 use tokio::sync::{Notify, OwnedMutexGuard};
 
 use super::accounts::account_name;
@@ -14,7 +14,6 @@ use super::login::{ContextResult, UnguardedLogin, explain, remote_machine};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::config::machines::{MachineConfig, MachineLogin, PullSource};
 use crate::mqqb::wire::Guid;
-use crate::net::Clock;
 use crate::telemetry::text::span;
 
 /// Somebody waits for the result, so a longer `call_timeout` does not apply.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::mqqb::remote::{EndReceive, QueuedPacket};
-use crate::net::{RemoteError, RemoteErrorKind, RemoteQueue};
+use crate::net::{RemoteError, RemoteErrorKind, RemoteQueue, Stop};
 use connector_api::{Fault, FaultKind, Status};
 use futures_util::future::OptionFuture;
 use tokio::sync::{mpsc, watch};
@@ -22,7 +22,6 @@ use crate::config::Acknowledge;
 use crate::config::machines::PullSource;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Malformed;
-use crate::net::Stop;
 use crate::store::Depth;
 use crate::telemetry::pull::PullState;
 

@@ -31,7 +31,6 @@ use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::security_checks::SecurityChecker;
 use crate::bridge::services::Services;
-use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::services::discard::MessageIdentity;
 use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::live::Reloadable;
@@ -81,7 +80,6 @@ pub struct QueueAdmin {
     pub(crate) preparer_parts: Arc<PreparerParts>,
     pub(crate) active_routes: Reloadable<ActiveRoutes>,
     pub(crate) clock: Clock,
-    pub(crate) cpu_pool: CpuPool,
     /// Ends running operations when the bridge stops.
     pub(crate) stop: Stop,
 }

@@ -66,7 +66,7 @@ impl QueueAdmin {
 
     pub(crate) fn peek_selected(&self, name: &str, selector: &Selector) -> Result<Peek, QueueError> {
         let selection = self.select(name, selector, Purpose::General)?;
-        Ok(Peek { selection, cpu_pool: self.cpu_pool.clone(), shown: 0, passed: 0 })
+        Ok(Peek { selection, cpu_pool: self.services.cpu_pool.clone(), shown: 0, passed: 0 })
     }
 }
 

@@ -114,7 +114,7 @@ impl QueueAdmin {
                             .map(|stored| row(stored, aside.name == REFUSED, disclosure, &routes))
                             .collect()
                     };
-                    aside.newest = self.cpu_pool.run_here(rows);
+                    aside.newest = self.services.cpu_pool.run_here(rows);
                     aside.not_shown =
                         (latest.unreadable > 0).then(|| format!("{} messages can't be read", latest.unreadable));
                 }

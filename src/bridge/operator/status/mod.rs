@@ -35,7 +35,6 @@ use crate::bridge::operator::queue_admin::{QueueAdmin, QueueKind};
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::redaction::Audience;
-use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::route_state::{RouteState, RouteStates};
 use crate::bridge::tracking::queues::outgoing::OutgoingQueues;
@@ -78,14 +77,13 @@ pub struct BridgeView {
 }
 
 /// The dependencies of the status view.
-pub(crate) struct BridgeViewParts<'a> {
+pub(crate) struct BridgeViewParts {
     pub(crate) name: String,
     pub(crate) guid: Guid,
     pub(crate) ports: Reloadable<PortState>,
     pub(crate) active_routes: Reloadable<ActiveRoutes>,
     pub(crate) internal: QueueAdmin,
     pub(crate) sessions: Sessions,
-    pub(crate) services: &'a Services,
     pub(crate) reconnects: Reconnects,
     pub(crate) decryptor: BodyDecryptor,
     pub(crate) directory: Option<Arc<dyn Directory>>,
@@ -101,21 +99,10 @@ pub enum Readiness {
 }
 
 impl BridgeView {
-    pub(crate) fn new(parts: BridgeViewParts<'_>) -> Self {
-        let BridgeViewParts {
-            name,
-            guid,
-            ports,
-            active_routes,
-            internal,
-            sessions,
-            services,
-            reconnects,
-            decryptor,
-            directory,
-        } = parts;
-        let Services { counters, states, .. } = services;
-        let QueueAdmin { store, admission, outgoing, clock, .. } = internal.clone();
+    pub(crate) fn new(parts: BridgeViewParts) -> Self {
+        let BridgeViewParts { name, guid, ports, active_routes, internal, sessions, reconnects, decryptor, directory } =
+            parts;
+        let QueueAdmin { store, admission, outgoing, clock, services, .. } = internal.clone();
         Self {
             started: clock.now(),
             started_at: clock.unix_now(),
@@ -133,8 +120,8 @@ impl BridgeView {
             outgoing,
             store,
             sessions,
-            counters: Arc::clone(counters),
-            states: states.clone(),
+            counters: Arc::clone(&services.counters),
+            states: services.states.clone(),
             decryptor,
             directory,
             clock,

@@ -15,11 +15,11 @@ use tokio::sync::{Notify, mpsc, watch};
 pub(crate) use self::fingerprint::{Attempt, DeliveryIdentity, Fingerprinter, Source};
 use self::tracker::{Action, ChannelId, DeliveryTracker, SendOutcome};
 use crate::bridge::services::Services;
-use crate::bridge::services::balance::{Account, Balances};
+use crate::bridge::services::balance::Account;
 use crate::bridge::services::stored::until_written;
 use crate::mqqb::Moment;
-use crate::net::{Clock, Stop};
-use crate::store::{DeliveryUpdate, Position, QueueId, Store, StoreError};
+use crate::net::Stop;
+use crate::store::{DeliveryUpdate, Position, QueueId, StoreError};
 
 const TICK: Duration = Duration::from_secs(1);
 
@@ -30,9 +30,7 @@ pub(crate) struct Deliveries(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     tracker: Mutex<DeliveryTracker>,
-    store: Store,
-    clock: Clock,
-    balances: Balances,
+    services: Arc<Services>,
     commits: mpsc::UnboundedSender<Commit>,
     wake: watch::Sender<()>,
     consumers: Mutex<BTreeMap<ChannelId, Weak<Notify>>>,
@@ -44,20 +42,17 @@ type Commit = (DeliveryUpdate, BoxFuture<'static, Result<(), StoreError>>);
 impl Deliveries {
     /// Loads the tracker. The future runs its timer and completes its commits until `stop`.
     pub(crate) async fn load(
-        services: &Services,
+        services: &Arc<Services>,
         mut stop: Stop,
     ) -> Result<(Self, impl Future<Output = ()> + use<>), StoreError> {
-        let (store, clock, balances) = (&services.store, services.clock, services.balances.clone());
-        let reader = store.clone();
+        let reader = services.store.clone();
         let records =
             tokio::task::spawn_blocking(move || reader.deliveries()).await.map_err(|_| StoreError::Closed)??;
         let (commits, started) = mpsc::unbounded_channel();
-        let tracker = Mutex::new(DeliveryTracker::recover(records, clock.now()));
+        let tracker = Mutex::new(DeliveryTracker::recover(records, services.clock.now()));
         let this = Self(Arc::new(Shared {
             tracker,
-            store: store.clone(),
-            clock,
-            balances,
+            services: Arc::clone(services),
             commits,
             wake: watch::Sender::new(()),
             consumers: Mutex::default(),
@@ -74,7 +69,7 @@ impl Deliveries {
     /// Calls the tracker and carries out the resulting actions. Never waits for I/O.
     pub(crate) fn with<T>(&self, call: impl FnOnce(&mut DeliveryTracker, Moment) -> T) -> T {
         let mut tracker = self.0.tracker.lock().unwrap_or_else(PoisonError::into_inner);
-        let result = call(&mut tracker, self.0.clock.now());
+        let result = call(&mut tracker, self.0.services.clock.now());
         // Under the lock, so that a channel can't close before a settlement that was decided earlier.
         while let Some(action) = tracker.poll() {
             match action {
@@ -82,7 +77,7 @@ impl Deliveries {
                 Action::Reject(receipt, reason) => receipt.refuse_because(&reason),
                 Action::Requeue(receipt) => receipt.requeue(),
                 Action::Commit(update) => {
-                    let attempt = self.0.store.update_deliveries(update.clone()).boxed();
+                    let attempt = self.0.services.store.update_deliveries(update.clone()).boxed();
                     // After the stop the store still commits it, and no delivery waits for the result.
                     let _ = self.0.commits.send((update, attempt));
                 }
@@ -95,7 +90,7 @@ impl Deliveries {
                 }
                 Action::ReportDiscarded(queue, count) => tracing::warn!(
                     event = "copies_discarded",
-                    queue = self.0.store.queue_name(queue),
+                    queue = self.0.services.store.queue_name(queue),
                     count,
                     "removed local copies of messages that the broker still has, or that another bridge has sent"
                 ),
@@ -131,30 +126,30 @@ impl Deliveries {
         });
         // The caller has counted what became of these messages, so they must not count as withdrawn as well.
         for _ in 0..withdrawn {
-            self.0.balances.accepted(Account::Queue(queue));
+            self.0.services.balances.accepted(Account::Queue(queue));
         }
     }
 
     async fn tick(&self) {
         loop {
-            self.0.clock.sleep(TICK).await;
+            self.0.services.clock.sleep(TICK).await;
             self.with(DeliveryTracker::on_tick);
         }
     }
 
     async fn complete_commits(&self, mut commits: mpsc::UnboundedReceiver<Commit>) {
         while let Some((update, attempt)) = commits.recv().await {
-            let retry = || self.0.store.update_deliveries(update.clone()).boxed();
+            let retry = || self.0.services.store.update_deliveries(update.clone()).boxed();
             let failed = |error: &StoreError| {
                 tracing::warn!(
                     event = "delivery_records_not_written", reason = %error,
                     "cannot update delivery records; retrying, and the broker keeps their messages"
                 );
             };
-            if until_written(self.0.clock, attempt, retry, failed).await.is_ok() {
+            if until_written(self.0.services.clock, attempt, retry, failed).await.is_ok() {
                 // These deliveries were never acknowledged, so the broker still has their messages.
                 for (queue, _) in &update.remove_rows {
-                    self.0.balances.withdrawn(Account::Queue(*queue), 1);
+                    self.0.services.balances.withdrawn(Account::Queue(*queue), 1);
                 }
                 self.with(|tracker, now| tracker.on_committed(&update, now));
             }

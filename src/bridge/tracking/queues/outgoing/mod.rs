@@ -19,8 +19,6 @@ use self::ack_requesters::AckRequesters;
 use self::queue::{OutgoingQueue, OutgoingQueueGuard};
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::Services;
-use crate::bridge::services::balance::Balances;
-use crate::bridge::services::disk_watch::DiskWatch;
 use crate::bridge::services::peers::order_queue::is_order_queue;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
 use crate::bridge::services::reader_lock::OperatorLockGuard;
@@ -29,9 +27,7 @@ use crate::config::check_sendable;
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequenceNumbering;
 use crate::mqqb::wire::{FormatName, Guid};
-use crate::net::Clock;
-use crate::store::{QueueId, Store, StoreError};
-use crate::telemetry::Counters;
+use crate::store::{QueueId, StoreError};
 
 /// Yields each outgoing queue once, when it needs a sender task.
 pub(crate) type OpenedQueues = mpsc::UnboundedReceiver<Arc<OutgoingQueue>>;
@@ -43,11 +39,7 @@ pub struct OutgoingQueues(Arc<OutgoingTable>);
 struct OutgoingTable {
     /// Identifies the queues that are local to this machine.
     admission: Arc<Admission>,
-    store: Store,
-    disk: DiskWatch,
-    clock: Clock,
-    counters: Arc<Counters>,
-    balances: Balances,
+    services: Arc<Services>,
     epochs: EpochWatch,
     queues: Mutex<QueueIndex>,
     requesters: AckRequesters,
@@ -97,15 +89,15 @@ pub(crate) enum OutgoingQueueError {
 
 impl OutgoingQueues {
     /// Loads the outgoing queues that are in the store.
-    pub(crate) fn open(services: &Services, admission: Arc<Admission>, epochs: EpochWatch) -> (Self, OpenedQueues) {
+    pub(crate) fn open(
+        services: &Arc<Services>,
+        admission: Arc<Admission>,
+        epochs: EpochWatch,
+    ) -> (Self, OpenedQueues) {
         let (opened, queues) = mpsc::unbounded_channel();
         let outgoing = Self(Arc::new(OutgoingTable {
             admission,
-            store: services.store.clone(),
-            disk: services.disk.clone(),
-            clock: services.clock,
-            counters: Arc::clone(&services.counters),
-            balances: services.balances.clone(),
+            services: Arc::clone(services),
             epochs,
             queues: Mutex::default(),
             requesters: AckRequesters::new(),
@@ -116,7 +108,7 @@ impl OutgoingQueues {
     }
 
     fn load(&self) {
-        let stored: BTreeMap<_, _> = self.0.store.queues().into_iter().collect();
+        let stored: BTreeMap<_, _> = self.0.services.store.queues().into_iter().collect();
         for (name, id) in &stored {
             let Some(text) = name.strip_prefix(PREFIX) else { continue };
             match text.parse() {
@@ -138,13 +130,13 @@ impl OutgoingQueues {
     /// Fails if the destination is invalid or local, a limit is reached, or the store fails.
     pub(crate) fn queue(&self, name: &FormatName, purpose: QueuePurpose) -> Result<QueueId, OutgoingQueueError> {
         if let Some(queue) = self.locked().by_name.get(&DestinationKey::of(name)) {
-            queue.note_use(self.0.clock.now());
+            queue.note_use(self.0.services.clock.now());
             return Ok(queue.id);
         }
         self.check_destination(name, purpose)?;
         let requester = self.place(name, purpose)?;
         // Go through the store's writer, because a queue of this name may be in the middle of being dropped.
-        let id = self.0.store.open_queue(&format!("{PREFIX}{name}"))?;
+        let id = self.0.services.store.open_queue(&format!("{PREFIX}{name}"))?;
         if id.number() >= SequenceNumbering::QUEUES {
             return Err(OutgoingQueueError::Never(format!(
                 "the store has run out of queue numbers after {} queues",
@@ -165,7 +157,7 @@ impl OutgoingQueues {
         if let Some(queue) = self.locked().by_name.get(&DestinationKey::of(name))
             && (!awaits_final || queue.sent_queue.get().is_some())
         {
-            queue.note_use(self.0.clock.now());
+            queue.note_use(self.0.services.clock.now());
             return Ok(queue.id);
         }
         let (this, name) = (self.clone(), name.clone());
@@ -228,7 +220,7 @@ impl OutgoingQueues {
     pub(crate) fn keep_until_final(&self, queue: QueueId) -> Result<(), OutgoingQueueError> {
         let Some(queue) = self.by_number(queue.number()) else { return Ok(()) };
         if queue.sent_queue.get().is_none() {
-            let _ = queue.sent_queue.set(self.0.store.open_queue(&format!("{FINAL_PREFIX}{}", queue.name))?);
+            let _ = queue.sent_queue.set(self.0.services.store.open_queue(&format!("{FINAL_PREFIX}{}", queue.name))?);
         }
         Ok(())
     }
@@ -247,7 +239,8 @@ impl OutgoingQueues {
         let QueueIndex { by_name, by_number } = &mut *queues;
         by_name.entry(DestinationKey::of(&name)).or_insert_with(|| {
             let numbering = SequenceNumbering::new(self.0.epochs.latest(), id.number());
-            let queue = Arc::new(OutgoingQueue::new(name, id, sent_queue, requester, numbering, self.0.clock.now()));
+            let queue =
+                Arc::new(OutgoingQueue::new(name, id, sent_queue, requester, numbering, self.0.services.clock.now()));
             by_number.insert(id.number(), Arc::clone(&queue));
             // Fails only during shutdown. The queue then gets its sender task after the next start.
             let _ = self.0.opened.send(Arc::clone(&queue));
@@ -265,22 +258,23 @@ impl OutgoingQueues {
     /// sender task should end.
     pub(crate) async fn drop_idle(&self, queue: &Arc<OutgoingQueue>) -> bool {
         if queue.sequence().unacknowledged() > 0 {
-            queue.note_use(self.0.clock.now());
+            queue.note_use(self.0.services.clock.now());
             return false;
         }
         let ids = std::iter::once(queue.id).chain(queue.sent_queue.get().copied()).collect();
-        let (outgoing, unused, now) = (self.clone(), Arc::clone(queue), self.0.clock.now());
-        let entered = self.0.balances.entered(queue.id);
-        let dropped = self.0.store.drop_queues(ids, Box::new(move || outgoing.forget_idle(&unused, now))).await;
+        let (outgoing, unused, now) = (self.clone(), Arc::clone(queue), self.0.services.clock.now());
+        let entered = self.0.services.balances.entered(queue.id);
+        let dropped =
+            self.0.services.store.drop_queues(ids, Box::new(move || outgoing.forget_idle(&unused, now))).await;
         if dropped == Ok(true) {
-            self.0.balances.close(queue.id, entered);
+            self.0.services.balances.close(queue.id, entered);
         }
         if let Err(error) = &dropped {
             tracing::debug!(event = "outgoing_queue_not_dropped", queue = %queue.name, reason = %error, "cannot drop an idle outgoing queue");
         }
         match self.by_number(queue.id.number()) {
             Some(current) if Arc::ptr_eq(&current, queue) => {
-                queue.note_use(self.0.clock.now());
+                queue.note_use(self.0.services.clock.now());
                 false
             }
             // The queue was recreated meanwhile, with a new sender task.
@@ -349,7 +343,7 @@ impl OutgoingQueues {
     /// Counts messages that the destination of `queue` has acknowledged.
     pub(crate) fn count_sent(&self, queue: &OutgoingQueue, count: usize) {
         queue.sent.fetch_add(count as u64, Ordering::Relaxed);
-        self.0.counters.outward.sent(count as u64);
+        self.0.services.counters.outward.sent(count as u64);
     }
 
     fn by_name(&self, name: &FormatName) -> Option<Arc<OutgoingQueue>> {

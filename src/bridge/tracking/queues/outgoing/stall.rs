@@ -83,12 +83,12 @@ impl OutgoingQueues {
         // The counters are read under the lock, so that concurrent samples apply in order.
         let mut timer = queue.stall.lock().unwrap_or_else(PoisonError::into_inner);
         let counts = StallSample {
-            waiting: if has_only_stranded { 0 } else { self.0.store.depth(queue.id).messages },
+            waiting: if has_only_stranded { 0 } else { self.0.services.store.depth(queue.id).messages },
             acknowledged: queue.sent.load(Ordering::Relaxed),
             expired: queue.expired.load(Ordering::Relaxed),
-            is_held: waits_for_tracker || !self.0.disk.works(),
+            is_held: waits_for_tracker || !self.0.services.disk.works(),
         };
-        timer.sample(counts, self.0.clock.now(), self.0.clock.unix_now())
+        timer.sample(counts, self.0.services.clock.now(), self.0.services.clock.unix_now())
     }
 }
 

@@ -94,11 +94,11 @@ impl OutgoingQueues {
     pub(crate) fn final_acks_owed(&self) -> u64 {
         let queues = self.all();
         let owed = queues.iter().filter(|queue| is_order_queue(&queue.name));
-        owed.map(|queue| self.0.store.depth(queue.id).messages).sum()
+        owed.map(|queue| self.0.services.store.depth(queue.id).messages).sum()
     }
 
     fn statuses(&self, queues: &[Arc<OutgoingQueue>], now: u64) -> Vec<OutgoingStatus> {
-        let backlogs = self.0.store.backlogs(queues.iter().map(|queue| queue.id), now);
+        let backlogs = self.0.services.store.backlogs(queues.iter().map(|queue| queue.id), now);
         queues.iter().zip(backlogs).map(|(queue, (depth, age))| self.status_of(queue, depth, age, now)).collect()
     }
 
@@ -109,8 +109,8 @@ impl OutgoingQueues {
             _ => (None, None, 0),
         };
         let sequence = queue.sequence();
-        let kept = queue.sent_queue.get().map(|kept| self.0.store.depth(*kept).messages);
-        let resend_in = sequence.due().map(|due| due.saturating_since(self.0.clock.now()).as_secs());
+        let kept = queue.sent_queue.get().map(|kept| self.0.services.store.depth(*kept).messages);
+        let resend_in = sequence.due().map(|due| due.saturating_since(self.0.services.clock.now()).as_secs());
         OutgoingStatus {
             last_acknowledged: sequence.last_acknowledged(),
             unacknowledged_messages: sequence.unacknowledged() as u64,
