@@ -10,11 +10,10 @@ use crate::bridge::operator::queue_admin::QueueAdmin;
 use crate::bridge::operator::queue_admin::move_refusal::MoveRefusal;
 use crate::bridge::operator::queue_admin::naming::is_same_name;
 use crate::bridge::operator::queue_admin::origin::sends_to;
-use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::return_entry::{ReturnEntry, routes_to};
 use crate::bridge::services::stored::deadline;
 use crate::bridge::translate::encode;
-use crate::config::{Destination, ReturnRoute};
+use crate::config::Destination;
 use crate::mqqb::wire::{FormatName, MessageClass, TransactionHeader, UserMessage};
 use crate::protected_packet::{ProtectedPacket, RequiredProtection};
 use crate::store::{Change, NewMessage, ProtectedRow, QueueId, Requeue};
@@ -31,9 +30,16 @@ impl QueueAdmin {
         if let Some(route) = route.filter(|_| !message.is_encrypted()) {
             message = self.seal(message, route, destination).await?;
         }
-        let is_acknowledgment = route.is_none() && message.properties.class != MessageClass::NORMAL;
         let active = self.active_routes.now();
-        let routes = if is_acknowledgment { Vec::new() } else { demanding_routes(&active, route, destination) };
+        let mut routes = routes_to(active.return_routes.iter().map(|it| &it.config), &destination.to_string());
+        if let Some(route) = route {
+            // Unless the message's route sends to `destination`, those that do count as well.
+            routes.retain(|other| other.to.queue != Destination::ReplyTo && !sends_to(route, destination));
+            routes.push(&route.config);
+        } else if message.properties.class != MessageClass::NORMAL {
+            // No route demands anything of an acknowledgment.
+            routes.clear();
+        }
         ProtectedPacket::new(encode(&message).map_err(MoveRefusal::other)?, &message, routes).map_err(|missing| {
             if message.is_encrypted() { MoveRefusal::Unprotectable(missing) } else { MoveRefusal::Unprotected(missing) }
         })
@@ -106,18 +112,4 @@ impl QueueAdmin {
         };
         Ok(Requeue { position: stored.position, to, quota, change, route: route.map(str::to_owned) })
     }
-}
-
-/// Returns a message's route. Unless that route sends to `destination`, those that do count as well.
-fn demanding_routes<'a>(
-    active: &'a ActiveRoutes,
-    route: Option<&'a Arc<ReturnEntry>>,
-    destination: &FormatName,
-) -> Vec<&'a ReturnRoute> {
-    let mut routes = routes_to(active.return_routes.iter().map(|it| &it.config), &destination.to_string());
-    if let Some(route) = route {
-        routes.retain(|other| other.to.queue != Destination::ReplyTo && !sends_to(route, destination));
-        routes.push(&route.config);
-    }
-    routes
 }

@@ -228,14 +228,11 @@ impl LedgerClient {
         self.machines.add(destination);
         let acknowledgments = mpsc::channel(MAX_ACKNOWLEDGMENTS);
         let interest = Interest::FinalAcksExcept(self.connections.own);
+        let subscription =
+            self.ack_receiver.takeovers.subscribe(self.machines.clone(), interest, acknowledgments.0.clone());
         let mut given_up = self.route.sharing.given_up.subscribe();
         given_up.mark_changed();
         Ok(LedgerLink {
-            _subscription: self.ack_receiver.takeovers.subscribe(
-                self.machines.clone(),
-                interest,
-                acknowledgments.0.clone(),
-            ),
             client: Arc::clone(self),
             reader,
             outlet,
@@ -245,6 +242,7 @@ impl LedgerClient {
             verdicts: Vec::new(),
             given_up,
             destination,
+            _subscription: subscription,
         })
     }
 
