@@ -1,7 +1,4 @@
-//! A route from MSMQ to a broker, and its security mode.
-//!
-//! [`BodyHandling`] is the mode. `security_checks` applies it when a message arrives, and `amqp_out::preparation` when
-//! the message is published. [`RouteTable`] finds the route of a queue.
+//! The routes of a running bridge. [`RouteTable`] finds the route of a queue, and `mode` decides whether it decrypts.
 
 mod access_history;
 pub(super) mod active_routes;
@@ -10,6 +7,7 @@ pub(super) mod authentication_flags;
 pub(super) mod destination_cache;
 pub(super) mod foreign;
 pub(super) mod misaddressed;
+mod mode;
 pub(crate) mod order_gate;
 pub(super) mod pace;
 mod policies;
@@ -31,6 +29,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use self::foreign::{ForeignComputerEntry, prefix_of};
+pub use self::mode::BodyHandling;
 use self::order_gate::OrderGate;
 use self::pace::ConfirmPace;
 pub use self::policies::DirectoryAccess;
@@ -43,45 +42,14 @@ pub use self::table::{RouteTable, RouteTableError};
 use crate::bridge::encryption::decrypted::DecryptedBodies;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
-use crate::bridge::encryption::reencryptor::Reencryptor;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::JOURNAL;
 use crate::bridge::services::reader_lock::ReaderLock;
-use crate::config::{self, Options, RouteOptions, SecurityMode};
+use crate::config::{self, Options, RouteOptions};
 use crate::mqqb::wire::{FormatName, Guid, MessageId, QueuePath};
-use crate::security::{AccessList, CipherPolicy, SignaturePolicy, Trust};
+use crate::security::{AccessList, SignaturePolicy, Trust};
 use crate::store::{QueueId, RetentionQueue, Store, WritePolicy};
 use crate::telemetry::RouteCounters;
-
-/// The route's security mode. A transparent route has no decryptor, so it cannot decrypt a body by mistake.
-#[derive(Clone, Debug)]
-pub enum BodyHandling {
-    /// The ciphertext and its wrapped key are forwarded unchanged.
-    Transparent,
-    /// Encrypted bodies are decrypted.
-    NonTransparent {
-        /// The decryptor. All routes share it, and with it the key cache.
-        opener: BodyDecryptor,
-        /// The allowed ciphers and key sizes.
-        ciphers: CipherPolicy,
-        /// The re-encryptor, if the route encrypts the bodies again for their consumer.
-        resealer: Option<Reencryptor>,
-    },
-}
-
-impl BodyHandling {
-    fn new(config: &config::Route, services: &RouteServices) -> Self {
-        let RouteServices { opener: decryptor, sealer: protector, .. } = services;
-        match config.mode {
-            SecurityMode::Transparent => Self::Transparent,
-            SecurityMode::NonTransparent => Self::NonTransparent {
-                opener: decryptor.clone(),
-                ciphers: policies::ciphers(&config.from.ciphers),
-                resealer: config.reseal.clone().map(|recipient| Reencryptor::new(recipient, protector.clone())),
-            },
-        }
-    }
-}
 
 /// The runtime state of a route from MSMQ to a broker.
 #[derive(Debug)]
