@@ -366,7 +366,6 @@ impl QueueLayer {
             acknowledger: self.acknowledger.clone(),
             deliveries: self.deliveries.clone(),
             dead_letter_quota: config.store.dead_letter_quota,
-            clock: services.clock,
             stop: stop.clone(),
             refused_quota: self.refused_quota,
             services,

@@ -288,7 +288,7 @@ impl Import {
                     origin: route_queue().unwrap_or_else(|| self.queue.whole().to_owned()),
                     class: MessageClass::NORMAL.0,
                     reason: "imported by an operator".to_owned(),
-                    at: self.queues.clock.unix_now(),
+                    at: self.queues.services.clock.unix_now(),
                 },
             }),
         }

@@ -42,7 +42,7 @@ use crate::bridge::tracking::acks::Acknowledger;
 use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::queues::outgoing::OutgoingQueues;
 use crate::mqqb::wire::{Frame, MessageClass, MessageId, UserMessage};
-use crate::net::{Clock, Stop};
+use crate::net::Stop;
 use crate::store::{NewMessage, Store, StoreError, StoredMessage};
 use crate::telemetry::text::shell_quoted;
 
@@ -79,7 +79,6 @@ pub struct QueueAdmin {
     pub(crate) checker: SecurityChecker,
     pub(crate) preparer_parts: Arc<PreparerParts>,
     pub(crate) active_routes: Reloadable<ActiveRoutes>,
-    pub(crate) clock: Clock,
     /// Ends running operations when the bridge stops.
     pub(crate) stop: Stop,
 }
@@ -176,7 +175,7 @@ impl QueueAdmin {
         let Some(rate) = rate.filter(|_| moved > 0) else { return };
         let mut stop = self.stop.clone();
         tokio::select! {
-        () = self.clock.sleep(Duration::from_secs(moved) / rate.max(1)) => {}
+        () = self.services.clock.sleep(Duration::from_secs(moved) / rate.max(1)) => {}
         () = stop.requested() => {}
         }
     }

@@ -187,7 +187,7 @@ impl QueueAdmin {
         route: Option<&RouteEntry>,
     ) -> Result<Option<Duration>, MoveRefusal> {
         let stored = candidate.stored;
-        let waited = Duration::from_secs(self.clock.unix_now().saturating_sub(stored.received_at));
+        let waited = Duration::from_secs(self.services.clock.unix_now().saturating_sub(stored.received_at));
         let stay = QueueTime { since: stored.received_at, waited };
         let left = candidate.message().and_then(|message| match (route, message.user.time_to_be_received) {
             (Some(route), _) => time_left(message, route, stay),

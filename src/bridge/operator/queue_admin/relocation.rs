@@ -202,7 +202,7 @@ impl Relocation {
             origin: from.whole().to_owned(),
             class: MessageClass::NORMAL.0,
             reason: "moved by an operator".to_owned(),
-            at: self.queues.clock.unix_now(),
+            at: self.queues.services.clock.unix_now(),
         }
     }
 

@@ -307,7 +307,7 @@ impl Selection {
         if self.filters.is_empty() {
             return Ok(self.next_read());
         }
-        let now = self.admin.clock.unix_now();
+        let now = self.admin.services.clock.unix_now();
         while let Some(routed) = self.next_read() {
             let stored = &routed.stored;
             let mut message = None;

@@ -19,7 +19,7 @@ impl BridgeView {
     /// Returns the balance of each route, and last that of the messages which matched no route. Routes that send to the
     /// same queue on Windows share its outgoing queue, and each shows all that wait in it or were delivered from it.
     pub fn balances(&self) -> Vec<RouteBalance> {
-        let (active, balances) = (self.active_routes.now(), &self.internal.services.balances);
+        let (active, balances) = (self.active_routes.now(), &self.services.balances);
         let mut senders = balances.queues_by_sender();
         let from_msmq = active.routes.entries().iter().map(|route| balances.of(&route.config.name, &[route.queue]));
         let to_msmq = active.return_routes.iter().map(|route| {
@@ -39,12 +39,12 @@ impl BridgeView {
         let queue = active.routes.by_name(route).map(|route| route.queue);
         let exists =
             queue.is_some() || route.is_empty() || active.return_routes.iter().any(|it| it.config.name == route);
-        exists.then(|| self.internal.services.balances.of(route, queue.as_slice()).kept)
+        exists.then(|| self.services.balances.of(route, queue.as_slice()).kept)
     }
 
     /// Returns a count for every current route, and for no route, with every reason.
     pub(crate) fn discards(&self) -> Vec<Discards> {
-        let counts = self.internal.services.balances.discards();
+        let counts = self.services.balances.discards();
         let routes = self.route_names().into_iter().chain([String::new()]);
         let of_route = |route: String| {
             DiscardReason::ALL.map(|reason| {

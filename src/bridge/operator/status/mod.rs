@@ -33,18 +33,16 @@ use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::from_msmq::receiving::ports::PortState;
 use crate::bridge::operator::queue_admin::{QueueAdmin, QueueKind};
 use crate::bridge::routes::active_routes::ActiveRoutes;
-use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::redaction::Audience;
+use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
-use crate::bridge::services::route_state::{RouteState, RouteStates};
-use crate::bridge::tracking::queues::outgoing::OutgoingQueues;
+use crate::bridge::services::route_state::RouteState;
 use crate::config::{Destination, Protection, SecurityMode};
 use crate::directory::Directory;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
 use crate::net::{Clock, Sessions, Stop};
 use crate::store::{Store, WriterLiveness};
-use crate::telemetry::Counters;
 use crate::telemetry::tap::{TapReader, TooManyTaps};
 
 /// The `security.mode` of each route, by its name.
@@ -55,14 +53,11 @@ pub struct BridgeView {
     name: String,
     guid: Guid,
     ports: Reloadable<PortState>,
-    admission: Arc<Admission>,
     active_routes: Reloadable<ActiveRoutes>,
     internal: QueueAdmin,
-    outgoing: OutgoingQueues,
     store: Store,
     sessions: Sessions,
-    counters: Arc<Counters>,
-    states: RouteStates,
+    services: Arc<Services>,
     decryptor: BodyDecryptor,
     directory: Option<Arc<dyn Directory>>,
     clock: Clock,
@@ -102,7 +97,8 @@ impl BridgeView {
     pub(crate) fn new(parts: BridgeViewParts) -> Self {
         let BridgeViewParts { name, guid, ports, active_routes, internal, sessions, reconnects, decryptor, directory } =
             parts;
-        let QueueAdmin { store, admission, outgoing, clock, services, .. } = internal.clone();
+        let QueueAdmin { store, services, .. } = internal.clone();
+        let clock = services.clock;
         Self {
             started: clock.now(),
             started_at: clock.unix_now(),
@@ -114,14 +110,11 @@ impl BridgeView {
             name,
             guid,
             ports,
-            admission,
             active_routes,
             internal,
-            outgoing,
             store,
             sessions,
-            counters: Arc::clone(&services.counters),
-            states: services.states.clone(),
+            services,
             decryptor,
             directory,
             clock,
@@ -153,7 +146,7 @@ impl BridgeView {
     }
 
     pub(crate) fn attach_tap(&self, route: Option<String>, bodies: bool) -> Result<TapReader<'_>, TooManyTaps> {
-        self.counters.taps.attach(route, bodies, self.clock)
+        self.services.counters.taps.attach(route, bodies, self.clock)
     }
 
     /// Returns the GUID of this queue manager.
@@ -171,7 +164,7 @@ impl BridgeView {
         let queues = self.store.queues();
         let backlogs = self.store.backlogs(queues.iter().map(|(_, queue)| *queue), self.clock.unix_now());
         let statuses = queues.into_iter().zip(backlogs).map(|((name, _), (depth, oldest_age_s))| QueueStatus {
-            kind: QueueKind::of(&name, &self.admission).word().to_owned(),
+            kind: QueueKind::of(&name, &self.internal.admission).word().to_owned(),
             messages: depth.messages,
             bytes: depth.bytes,
             oldest_age_s,
@@ -208,11 +201,11 @@ impl BridgeView {
     async fn keep(self: Arc<Self>, stop: Stop) {
         let look = || {
             self.sessions.open();
-            self.outgoing.probe_locks();
-            self.states.of("");
+            self.internal.outgoing.probe_locks();
+            self.services.states.of("");
             // Sampled even if no status is requested, to know when a problem began.
-            self.internal.services.disk.sample(self.clock.now());
-            self.outgoing.sample_stalls();
+            self.services.disk.sample(self.clock.now());
+            self.internal.outgoing.sample_stalls();
             self.recent_refusals();
         };
         self.heartbeat.clone().run(self.clock, look, stop).await;
@@ -227,7 +220,7 @@ impl BridgeView {
     /// Returns a one-line summary. It reads only memory, so a stuck disk does not block the caller.
     pub fn headline(&self) -> String {
         let active_routes = self.active_routes.now();
-        let failing = self.outgoing.failing_destinations();
+        let failing = self.internal.outgoing.failing_destinations();
         let there = active_routes.routes.entries().iter().map(|route| {
             let is_blocked = matches!(active_routes.outlet(&route.config.to.connector), Some(Status::Blocked { .. }));
             (&route.config.name, is_blocked || pulls::is_failing(route))
@@ -242,11 +235,11 @@ impl BridgeView {
         let (mut routes, mut forwarding, mut waiting, mut failed) = (0_u64, 0_u64, 0, 0);
         for (name, is_waiting) in names {
             routes += 1;
-            forwarding += u64::from(!is_waiting && self.states.of(name) == RouteState::Forwarding);
+            forwarding += u64::from(!is_waiting && self.services.states.of(name) == RouteState::Forwarding);
         }
         for (name, queue) in self.store.queues() {
             let messages = self.store.depth(queue).messages;
-            match QueueKind::of(&name, &self.admission) {
+            match QueueKind::of(&name, &self.internal.admission) {
                 QueueKind::Route | QueueKind::Outgoing => waiting += messages,
                 QueueKind::SubQueue | QueueKind::DeadLetter => failed += messages,
                 _ => {}

@@ -58,7 +58,7 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
                 .sleep_until(wake.min(next_summary).min(last_heartbeat + view.active_routes.now().log.heartbeat))
                 .await;
             // A reload during the check counts as later, so that it gets the credit for what it ends.
-            let (reloads, view) = (view.counters.reloads().0, Arc::clone(&view));
+            let (reloads, view) = (view.services.counters.reloads().0, Arc::clone(&view));
             tokio::task::spawn_blocking(move || (view.problems(Audience::Operator), reloads)).await
         };
         let checked = tokio::select! {
@@ -129,8 +129,9 @@ impl BridgeView {
         let active = self.active_routes.now();
         let counters = active.routes.entries().iter().map(|route| &route.counters);
         let counters = counters.chain(active.return_routes.iter().map(|route| &route.counters));
-        let is_on_its_way =
-            |name: &str| matches!(QueueKind::of(name, &self.admission), QueueKind::Route | QueueKind::Outgoing);
+        let is_on_its_way = |name: &str| {
+            matches!(QueueKind::of(name, &self.internal.admission), QueueKind::Route | QueueKind::Outgoing)
+        };
         let queues = self.store.occupied_queues().into_iter().filter(|(name, _)| is_on_its_way(name));
         let Backlog { messages, oldest_seconds } = self.backlog(queues.map(|(_, queue)| queue));
         tracing::info!(
@@ -172,7 +173,7 @@ impl BridgeView {
         if !problem.facts.stops_messages || problem.kind == "connector" {
             return Flow::default();
         }
-        let balance = self.internal.services.balances.of("", &self.queues_of(problem));
+        let balance = self.services.balances.of("", &self.queues_of(problem));
         let (active, routes) = (self.active_routes.now(), problem.routes.iter().collect::<HashSet<_>>());
         let waits = active
             .return_routes

@@ -38,7 +38,7 @@ impl BridgeView {
     pub(super) fn health_of(&self, active: &ActiveRoutes, route: &RouteEntry) -> RouteHealth {
         let (name, connector) = (&route.config.name, &route.config.to.connector);
         let mut health = self.health_of_link(active, name, connector, active.outlet(connector), Some(&route.config));
-        if let Some(fault) = route.lack_of_space(&self.internal.services) {
+        if let Some(fault) = route.lack_of_space(&self.services) {
             health.fail(Obstacle::Space, fault, self.clock.unix_now());
         }
         // A standby is ready.
@@ -70,7 +70,7 @@ impl BridgeView {
         status: Option<Status>,
         publishing: Option<&Route>,
     ) -> RouteHealth {
-        let (state, fault) = self.states.with_fault(name);
+        let (state, fault) = self.services.states.with_fault(name);
         let held_up = match status {
             Some(Status::Up { .. }) => {
                 let fault = active.connectors.get(connector).and_then(|it| Some(it.fault(&it.held_up(name)?)));

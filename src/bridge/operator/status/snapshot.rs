@@ -188,7 +188,7 @@ impl BridgeView {
         let (now, moment) = (self.clock.unix_now(), self.clock.now());
         let active_routes = self.active_routes.now();
         let stored = self.queues();
-        let refused = self.counters.refusals();
+        let refused = self.services.counters.refusals();
         let routes = self.routes(&active_routes, &stored, audience);
         let return_routes = self.return_routes(&active_routes, audience);
         let required = routes.iter().chain(&return_routes).filter(|route| route.is_required);
@@ -196,7 +196,7 @@ impl BridgeView {
         not_ready.extend(self.store.look_for_file().err().map(|error| error.to_string()));
         let ports = self.ports.now();
         not_ready.extend(ports.closed.clone());
-        let outgoing = self.outgoing.report(now);
+        let outgoing = self.internal.outgoing.report(now);
         let in_state = |state| outgoing.iter().filter(|queue| queue.state == state).count() as u64;
         BridgeSnapshot {
             queue_manager: QueueManagerStatus {
@@ -209,26 +209,26 @@ impl BridgeView {
             started_at: self.started_at,
             is_ready: not_ready.is_empty(),
             not_ready,
-            reloads: self.counters.reloads(),
+            reloads: self.services.counters.reloads(),
             refusals: possible_refusals(&active_routes, &refused),
             routes,
             return_routes,
             refused,
-            refused_without_route: self.counters.rejected_by(""),
+            refused_without_route: self.services.counters.rejected_by(""),
             queues: queue_figures(&active_routes, &stored),
             destinations: DESTINATION_STATES.map(|state| (state, in_state(state))).into(),
-            outward: self.counters.outward.read(),
+            outward: self.services.counters.outward.read(),
             unacknowledged: outgoing.iter().map(|queue| queue.unacknowledged_messages).sum(),
             outgoing,
-            final_acks_owed: self.outgoing.final_acks_owed(),
+            final_acks_owed: self.internal.outgoing.final_acks_owed(),
             final_acks_awaited: messages_of(stored.iter(), QueueKind::Sent),
             stored,
             sessions: self.session_figures(moment),
-            signatures: self.counters.signatures.read(),
-            bodies: self.counters.bodies.read(),
-            out_of_sequence: self.counters.out_of_sequence.read(),
+            signatures: self.services.counters.signatures.read(),
+            bodies: self.services.counters.bodies.read(),
+            out_of_sequence: self.services.counters.out_of_sequence.read(),
             opener: self.decryptor.figures(),
-            skew: self.counters.skew.largest(now),
+            skew: self.services.counters.skew.largest(now),
             connectors: self.connector_figures(&active_routes, audience),
             directory: self.directory.as_ref().map(|directory| {
                 let status = DirectoryStatus::new(directory.condition(), moment);
@@ -253,7 +253,7 @@ impl BridgeView {
     pub(crate) fn stalled_seconds(&self, rows: &[QueueStats]) -> Vec<(String, u64)> {
         let outgoing = rows.iter().filter(|row| row.name.starts_with(PREFIX));
         let mut rows: BTreeMap<_, _> = outgoing.map(|row| (row.name.to_lowercase(), (row.name.clone(), 0))).collect();
-        for (destination, stall) in self.outgoing.sample_stalls() {
+        for (destination, stall) in self.internal.outgoing.sample_stalls() {
             let own = format!("{PREFIX}{destination}").to_lowercase();
             let key = if rows.contains_key(&own) { own } else { format!("{PREFIX}{OTHERS}") };
             if let Some((_, seconds)) = rows.get_mut(&key) {
@@ -336,7 +336,7 @@ impl BridgeView {
             state,
             reading: counters.read(),
             latency: None,
-            refused: self.counters.rejected_by(name),
+            refused: self.services.counters.rejected_by(name),
             waiting: QueueStatus::default(),
             set_aside: 0,
         }

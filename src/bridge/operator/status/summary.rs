@@ -141,7 +141,7 @@ impl Summaries {
         self.uptime = uptime;
         let blocking = || problems.blocking().filter(move |_| !is_classic);
         let mut refused = BTreeMap::<String, u64>::new();
-        for (refusal, count) in view.counters.refusals() {
+        for (refusal, count) in view.services.counters.refusals() {
             *refused.entry(refusal.route).or_default() += count;
         }
         self.log_unrouted(refused.get("").copied().unwrap_or(0));
@@ -235,7 +235,7 @@ impl Summaries {
         for route in &active.return_routes {
             let name = &route.config.name;
             if let Some((totals, progress)) = advance(name, route.counters.read(), None) {
-                log_route(name, &view.states.of(name), &totals, None, progress);
+                log_route(name, &view.services.states.of(name), &totals, None, progress);
             }
         }
         let waiting = queues
@@ -246,7 +246,7 @@ impl Summaries {
 
     fn log_destinations(&mut self, view: &BridgeView, stopped: &HashSet<&String>) {
         let mut last = std::mem::take(&mut self.sent);
-        let queues = view.outgoing.report(view.clock.unix_now());
+        let queues = view.internal.outgoing.report(view.clock.unix_now());
         let longest = queues.iter().filter(|queue| stopped.contains(&queue.destination));
         let longest = longest.max_by_key(|queue| queue.queue_oldest_seconds);
         if self.stopped_destination.is_due(longest.map_or(0, |queue| queue.queue_oldest_seconds)) {

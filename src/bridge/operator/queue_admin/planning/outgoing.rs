@@ -83,7 +83,7 @@ impl QueueAdmin {
 
     /// Starts the time limits of an expired message again. No signature covers the sent time.
     pub(super) fn renew(&self, message: &mut UserMessage) {
-        let now = self.clock.unix_now();
+        let now = self.services.clock.unix_now();
         if deadline(message).is_some_and(|deadline| now > deadline) {
             message.user.sent_time = u32::try_from(now).unwrap_or(u32::MAX);
         }
@@ -106,7 +106,7 @@ impl QueueAdmin {
         let change = if *packet.bytes() == stored.frame {
             Change::Marks(stored.marks)
         } else {
-            let row = NewMessage::plain(to, message.base.priority(), Bytes::new(), self.clock.unix_now());
+            let row = NewMessage::plain(to, message.base.priority(), Bytes::new(), self.services.clock.unix_now());
             let row = NewMessage { marks: stored.marks, queue_quota: quota, ..row };
             Change::Replace(Box::new(ProtectedRow::new(packet, row)))
         };

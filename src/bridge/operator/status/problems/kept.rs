@@ -57,7 +57,7 @@ impl BridgeView {
         let mut cache = self.kept_causes.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut before = std::mem::take(&mut *cache);
         for (queue, unexplained) in KINDS.iter().flat_map(|kind| unexplained(kind, seen).take(MAX_QUEUES)) {
-            let version = QueueVersion { unexplained, bytes: queue.bytes, reloads: self.counters.reloads().0 };
+            let version = QueueVersion { unexplained, bytes: queue.bytes, reloads: self.services.counters.reloads().0 };
             let read = || {
                 let (admin, name) = (self.internal.clone(), queue.name.clone());
                 let only_earlier = unexplained < queue.messages;

@@ -161,13 +161,13 @@ impl BridgeView {
     pub(crate) fn replay_command(&self, queue: &str) -> String {
         let active = self.active_routes.now();
         let route = queue.split_once(';').and_then(|(whole, _)| active.routes.of_path(whole));
-        self.internal.services.replay.of(route.map(|route| route.config.name.as_str()), queue)
+        self.services.replay.of(route.map(|route| route.config.name.as_str()), queue)
     }
 
     /// Returns the kinds of refusal that occurred in the last hour, latest first.
     pub(crate) fn recent_refusals(&self) -> Vec<RecentRefusal> {
         let mut times = self.refusal_times.lock().unwrap_or_else(PoisonError::into_inner);
-        times.sample(self.clock.now(), self.counters.refusals())
+        times.sample(self.clock.now(), self.services.counters.refusals())
     }
 }
 

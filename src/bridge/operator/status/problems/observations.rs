@@ -120,7 +120,7 @@ pub(super) struct DestinationFault {
 impl BridgeView {
     pub(super) fn observe(&self, audience: Audience) -> Observations {
         let (active, now) = (self.active_routes.now(), self.clock.now());
-        let mut reload = self.counters.reload_failure();
+        let mut reload = self.services.counters.reload_failure();
         // An error can quote the configuration.
         reload.iter_mut().filter(|_| audience == Audience::Anyone).for_each(|failure| failure.reason.clear());
         let routes = self.route_faults(&active);
@@ -129,8 +129,7 @@ impl BridgeView {
         });
         let stopped =
             routes.iter().map(|fault| &fault.route).chain(destinations.iter().flat_map(|fault| &fault.routes));
-        let (stopped, disk_works) =
-            (stopped.map(String::as_str).collect::<HashSet<_>>(), self.internal.services.disk.works());
+        let (stopped, disk_works) = (stopped.map(String::as_str).collect::<HashSet<_>>(), self.services.disk.works());
         let is_explained = |route: &str| !disk_works || stopped.contains(route);
         let mut stalls = self.stalls(&active, is_explained, now);
         let held = held.into_iter().filter(|fault| fault.stall.is_some_and(|stall| stall.on_destination.is_zero()));
@@ -145,16 +144,16 @@ impl BridgeView {
             now,
             audience,
             is_damaged: self.store.is_damaged(),
-            lost_state: self.counters.lost_state().filter(|lost| !disk_works || lost.file.exists()),
+            lost_state: self.services.counters.lost_state().filter(|lost| !disk_works || lost.file.exists()),
             store: self.store_fault(),
-            discarded: self.internal.services.balances.overflow(),
+            discarded: self.services.balances.overflow(),
             // Ports that are closed for want of a broker are a symptom.
             process: self.ports.now().closed.iter().filter(|_| !active.is_cut_off()).cloned().collect(),
             connectors: connector_faults(&active),
             reviews: self.reviews.all().clone(),
             routes,
             destinations,
-            stranded_by: self.outgoing.stranded_by(),
+            stranded_by: self.internal.outgoing.stranded_by(),
             stalls,
             takeovers: takeover_reasons(&active, audience),
             conflicts: conflicts::observe(&active, now),
@@ -175,11 +174,11 @@ impl BridgeView {
     fn route_replay(&self, route: &str, active: &ActiveRoutes) -> Option<(String, String)> {
         let is_running =
             active.routes.by_name(route).is_some() || active.return_routes.iter().any(|it| it.config.name == route);
-        is_running.then(|| (route.to_owned(), self.internal.services.replay.of(Some(route), FAILED)))
+        is_running.then(|| (route.to_owned(), self.services.replay.of(Some(route), FAILED)))
     }
 
     fn store_fault(&self) -> Option<StoreFault> {
-        if self.internal.services.disk.is_hung() {
+        if self.services.disk.is_hung() {
             return Some(StoreFault::Hung);
         }
         if let Err(error) = self.store.look_for_file() {
@@ -187,7 +186,7 @@ impl BridgeView {
         }
         let condition = self.store.condition();
         // The store asks for twice the size of a message.
-        let largest = 2 * u64::from(self.admission.max_message());
+        let largest = 2 * u64::from(self.internal.admission.max_message());
         match condition.volume {
             Some(VolumeSpace { free, reserve, .. }) if free < reserve + largest => {
                 Some(StoreFault::VolumeFull { free })
@@ -204,7 +203,7 @@ impl BridgeView {
                 let is_pulling = matches!(obstacle, Obstacle::Pulling | Obstacle::Opening);
                 let waiting = if is_pulling || config.from.acknowledge == Acknowledge::Confirmed {
                     WaitingPlace::Windows
-                } else if entry.is_holding_senders(&self.internal.services) {
+                } else if entry.is_holding_senders(&self.services) {
                     WaitingPlace::BridgeAndWindows
                 } else {
                     WaitingPlace::Bridge
@@ -244,9 +243,9 @@ impl BridgeView {
     }
 
     fn destination_faults(&self, active: &ActiveRoutes) -> Vec<DestinationFault> {
-        let mut stalls: BTreeMap<_, _> = self.outgoing.sample_stalls().into_iter().collect();
+        let mut stalls: BTreeMap<_, _> = self.internal.outgoing.sample_stalls().into_iter().collect();
         stalls.retain(|_, stall| stall.duration >= STALL_THRESHOLD);
-        let troubled = self.outgoing.report_failing(self.clock.unix_now(), |name| stalls.contains_key(name));
+        let troubled = self.internal.outgoing.report_failing(self.clock.unix_now(), |name| stalls.contains_key(name));
         if troubled.is_empty() {
             return Vec::new();
         }
@@ -272,7 +271,8 @@ impl BridgeView {
 
     fn occupied_queues(&self) -> Vec<QueueStatus> {
         let status = |(name, queue): (String, _)| {
-            let (depth, kind) = (self.store.depth(queue), QueueKind::of(&name, &self.admission).word().to_owned());
+            let depth = self.store.depth(queue);
+            let kind = QueueKind::of(&name, &self.internal.admission).word().to_owned();
             QueueStatus { name, kind, messages: depth.messages, bytes: depth.bytes, oldest_age_s: None }
         };
         self.store.occupied_queues().into_iter().map(status).collect()

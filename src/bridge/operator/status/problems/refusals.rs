@@ -14,7 +14,7 @@ impl BridgeView {
     /// Returns the refusals that need attention, the latest first.
     pub(crate) fn open_refusals(&self) -> Vec<RefusalGroup> {
         let (active, now) = (self.active_routes.now(), self.clock.now());
-        let mut groups = self.counters.refusal_causes.sample(|group| {
+        let mut groups = self.services.counters.refusal_causes.sample(|group| {
             // A repeated message is counted twice, and one whose stored reason has changed does not find its group.
             group.limit_kept(self.kept_by(&group.route).unwrap_or(group.kept));
             let is_empty =
@@ -43,7 +43,7 @@ impl BridgeView {
         let state = match &group.cause.dependency {
             Dependency::Nothing => return true,
             Dependency::Destination(name) => {
-                let found = group.sender.map(|peer| self.admission.find(name, peer.local.ip()));
+                let found = group.sender.map(|peer| self.internal.admission.find(name, peer.local.ip()));
                 return found.is_none_or(|found| found.is_err_and(|again| again.terms().reason == group.cause.outcome));
             }
             Dependency::Keys => {
@@ -55,7 +55,7 @@ impl BridgeView {
             Dependency::Directory => {
                 let is_read =
                     self.directory.is_some() || route.is_some_and(|route| !route.config.from.trust.is_empty());
-                format!("{:?}", is_read.then(|| self.counters.reloads().0))
+                format!("{:?}", is_read.then(|| self.services.counters.reloads().0))
             }
             Dependency::ReturnRoute => {
                 let route = active.return_routes.iter().find(|route| route.config.name == group.route);

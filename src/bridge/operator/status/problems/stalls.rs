@@ -18,7 +18,7 @@ impl BridgeView {
     pub(super) fn stalls(&self, active: &ActiveRoutes, is_explained: impl Fn(&str) -> bool, now: Moment) -> Stalls {
         for route in active.routes.entries() {
             let counts = route.counters.read();
-            let awaited = match self.internal.services.states.of(&route.config.name) {
+            let awaited = match self.services.states.of(&route.config.name) {
                 _ if counts.in_flight > 0 => Awaited::Confirm,
                 RouteState::Forwarding => Awaited::Preparation,
                 // The route has no channel yet.

@@ -55,7 +55,7 @@ impl BridgeView {
             Obstacle::Pulling | Obstacle::Opening => false,
             _ => matches!(route.waiting, WaitingPlace::BridgeAndWindows | WaitingPlace::Windows),
         };
-        let routes = self.admission.routes();
+        let routes = self.internal.admission.routes();
         let holds_senders = seen.store.is_some()
             || seen.directory.is_some()
             || seen.stalls.values().flatten().any(|route| routes.by_name(route).is_some())
