@@ -173,3 +173,12 @@ fn an_unknown_configuration_key_is_detected() {
         assert_eq!(is_read(right), Ok(()), "{right}");
     }
 }
+
+/// A walkthrough runs that page.
+#[test]
+fn the_route_of_the_readme_is_that_of_getting_started() {
+    let readme = fs::read_to_string("README.md").unwrap();
+    let (_, rest) = readme.split_once("```toml\n").unwrap();
+    let (route, _) = rest.split_once("```").unwrap();
+    assert!(fs::read_to_string("docs/getting-started.md").unwrap().contains(&format!("```toml\n{route}```")));
+}

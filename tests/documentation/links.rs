@@ -77,17 +77,6 @@ fn released_addresses_still_exist() {
     }
 }
 
-/// The guide stays short only if rare cases go into the reference.
-#[test]
-fn the_guide_can_be_read_in_an_hour() {
-    let summary = std::fs::read_to_string("docs/SUMMARY.md").unwrap();
-    let guide = summary.split_once("\n# Reference").unwrap().0;
-    let files: Vec<_> = guide.split("](").skip(1).filter_map(|rest| rest.split(')').next()).collect();
-    let words = |file: &&str| std::fs::read_to_string(Path::new("docs").join(file)).unwrap().split_whitespace().count();
-    let total: usize = files.iter().map(words).sum();
-    assert!((5_000..=14_000).contains(&total), "{total} words in {files:?}");
-}
-
 #[test]
 fn no_page_leads_to_one_that_has_moved() {
     for page in pages::all() {

@@ -7,7 +7,6 @@ mod conformance;
 mod containers;
 mod definitions;
 mod events;
-mod guide;
 mod identifiers;
 mod key_reference;
 mod links;

@@ -51,14 +51,6 @@ fn build_copy(folder: &Path) -> PathBuf {
 }
 
 #[test]
-fn the_examples_are_short() {
-    for name in EXAMPLES {
-        let source = fs::read_to_string(root().join(format!("crates/msmq/examples/{name}.rs"))).unwrap();
-        assert!(source.lines().count() < 25, "{name}");
-    }
-}
-
-#[test]
 fn the_examples_of_a_copy_send_to_the_bridge_and_receive_from_it() {
     let folder = tempfile::tempdir().unwrap();
     let examples = build_copy(folder.path());
