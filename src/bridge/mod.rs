@@ -1,8 +1,6 @@
 //! Moves messages between MSMQ and a broker, in five stages that meet only in the store's queues.
 //!
-//! From MSMQ, `msmq_in` admits and stores each message, or `pulling` fetches it, and `amqp_out` [`translate`]s and publishes it. Towards MSMQ,
-//! `amqp_in` stores each delivery in an outgoing queue, and `msmq_out` sends it. ARCHITECTURE.md lists the layers below
-//! and above these stages.
+//! `from_msmq` and `to_msmq` hold the stages of each direction. ARCHITECTURE.md lists the layers below and above them.
 
 mod encryption;
 mod from_msmq;

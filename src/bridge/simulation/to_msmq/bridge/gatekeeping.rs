@@ -1,4 +1,4 @@
-//! Connects a [`Gate`] to the simulated disk, as `amqp_in/task/inspection.rs` does to the real one.
+//! Connects a [`Gate`] to the simulated disk, as `consuming/task/inspection.rs` does to the real one.
 
 use super::{Io, Write};
 use crate::bridge::simulation::to_msmq::World;

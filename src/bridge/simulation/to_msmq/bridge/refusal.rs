@@ -1,4 +1,4 @@
-//! The copy of a delivery that cannot be sent, as `amqp_in/task/unsendable.rs` writes it before the rejection.
+//! The copy of a delivery that cannot be sent, as `consuming/task/unsendable.rs` writes it before the rejection.
 
 use crate::bridge::simulation::to_msmq::disk::Disk;
 use crate::bridge::simulation::to_msmq::{Unsendable, World, number};

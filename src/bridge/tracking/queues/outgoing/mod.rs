@@ -1,4 +1,4 @@
-//! The table of outgoing queues: one durable, ordered queue for each remote destination. `msmq_out` sends from them.
+//! The table of outgoing queues: one durable, ordered queue for each remote destination. `sending` sends from them.
 
 mod ack_requesters;
 pub(crate) mod inbox;
