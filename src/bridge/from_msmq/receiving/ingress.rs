@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::future::BoxFuture;
 
 use super::SESSION_WINDOW;
+use super::acknowledging::{OfferDetails, OfferedMessage, PendingAck};
 use super::duplicate_key::DuplicateKeys;
-use super::outcome::{OfferDetails, OfferedMessage, PendingAck};
 use super::session::SessionIngress;
 use super::unreadable::UnreadablePacketCounts;
 use crate::bridge::routes::RouteEntry;

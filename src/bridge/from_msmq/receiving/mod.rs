@@ -1,9 +1,9 @@
 //! Incoming MSMQ messages: admission and security checks, then storage or refusal.
 
+mod acknowledging;
 pub(crate) mod duplicate_key;
 pub(crate) mod ingress;
 pub(crate) mod log_events;
-mod outcome;
 pub(crate) mod ports;
 pub(crate) mod refusal;
 mod refusal_report;
