@@ -1,4 +1,5 @@
-//! Decryption of incoming bodies, encryption of outgoing ones, and the limits on their CPU cost.
+//! Decryption of incoming bodies, encryption of outgoing ones, and the limits on their CPU cost. The key cache is
+//! `security::key_cache`.
 
 pub(super) mod decrypted;
 pub(super) mod decryptor;

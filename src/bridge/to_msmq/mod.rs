@@ -1,5 +1,5 @@
 //! The way from a broker to MSMQ: `consuming` stores what `preparing` makes of a delivery, and `sending` takes it from
-//! the store.
+//! the store. `tracking::deliveries` then acknowledges the delivery.
 
 pub(crate) mod consuming;
 pub(crate) mod preparing;

@@ -1,6 +1,7 @@
 //! Consumes deliveries from a broker and stores them for their destinations.
 //!
-//! `gate` decides when a route takes messages, `consumer` what one channel does with them, and `task` does the I/O.
+//! `gate` decides when a route takes messages, `consumer` what one channel does with them, and `task` does their I/O.
+//! `sharing` is only for a route with a ledger.
 
 pub(crate) mod consumer;
 pub(crate) mod gate;

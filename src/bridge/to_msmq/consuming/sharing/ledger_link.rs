@@ -38,7 +38,7 @@ const FAREWELL_TIMEOUT: Duration = Duration::from_millis(500);
 const NEW_LEDGER: &str = "to go on with a new ledger, write another name in from.ledger on all bridges; messages that \
                           were in transit may then arrive twice";
 
-/// Opens the shared ledger of one route.
+/// What one route needs for its shared ledger. It opens a [`LedgerLink`] for each channel.
 pub(crate) struct LedgerClient {
     pub(crate) name: String,
     pub(crate) route: Arc<ReturnEntry>,

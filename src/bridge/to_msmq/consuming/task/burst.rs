@@ -124,6 +124,7 @@ impl<'a> Burst<'a> {
         let (mut submitted, mut deliveries) = (Vec::with_capacity(messages.len()), Vec::with_capacity(messages.len()));
         let route = Arc::<str>::from(task.route.config.name.as_str());
         for (mut prepared, record) in messages.into_iter().zip(records) {
+            // The signing queue passes on only finished frames.
             let Some((record, frame)) = record.zip(prepared.content.frame.finished()) else {
                 // The receiver is gone only if the whole bridge was dropped.
                 let _ = self.complete.send(Err(Box::new((prepared, StoreError::Interrupted))));

@@ -1,4 +1,4 @@
-//! Lets one route sign several messages at once, and passes them on in their order.
+//! The packets on their way to the store. A route signs several at once, and passes them on in their order.
 
 use std::collections::VecDeque;
 
