@@ -42,7 +42,7 @@ $Causes = @{
     Broker = 'The bridge has the message, but RabbitMQ is unreachable or lacks one of the queues "pilot*".', 'troubleshooting.md#on-the-side-of-rabbitmq'
     Answer = 'RabbitMQ has the message, but a route "pilot-answers*" is failing, another consumer received it, or Windows refused it.', 'troubleshooting.md#replies-dont-come-back'
     KeptId = 'Windows drops messages that carry an id it issued itself. Set message_id = "new" in [to] of routes/pilot-answers.toml.', 'guarantees.md#message-ids'
-    Acknowledgment = 'The bridge withheld an acknowledgment (insecure_nacks), or Windows did not accept it.', 'concepts.md#withheld-acknowledgments'
+    Acknowledgment = 'The bridge withheld an acknowledgment (insecure_nacks), or Windows did not accept it.', 'guarantees.md#withheld-acknowledgments'
     FinalAcknowledgment = 'Windows did not receive or did not accept the final acknowledgment.', 'guarantees.md#transactional-messages'
     Changed = 'A route changes messages, or Windows and the bridge interpret the protocol differently.', 'pilot.md#capture-and-report'
     Order = 'A queue "pilot*" in RabbitMQ has a second consumer.', 'troubleshooting.md#messages-are-out-of-order'
