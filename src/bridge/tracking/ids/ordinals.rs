@@ -54,8 +54,8 @@ const MAX_RATE: u128 = 65_536;
 /// A shorter gap is attributed to load on the machine.
 const MIN_GAP: Duration = Duration::from_secs(10);
 
-/// Returns at least as many IDs as could be used in `elapsed`, up to 2^30. A skip never wraps around to the most
-/// recently used IDs, and two skips that differ by less than four hours end at different IDs.
+/// Returns at least as many IDs as could be used in `elapsed`, or else at least 2^30. A skip never wraps around to the
+/// most recently used IDs, and two skips that differ by less than four hours end at different IDs.
 pub(crate) fn ids_to_skip(elapsed: Duration) -> u32 {
     let ids = elapsed.as_micros() * MAX_RATE / 1_000_000;
     (if ids < 1 << 31 { ids } else { (1 << 30) + ids % (1 << 30) }) as u32
