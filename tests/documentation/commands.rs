@@ -1,7 +1,9 @@
 //! Every `mqbridge` command in the documentation is valid.
 
+use std::path::Path;
+
 use mqbridge::commands::Invocation;
-use test_support::pages;
+use test_support::pages::{self, MarkdownPage};
 use test_support::shell;
 
 #[test]
@@ -30,6 +32,19 @@ fn every_command_in_a_block_is_one_that_the_bridge_understands() {
     }
     assert!(parsed > 50, "only {parsed} commands were found");
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn the_help_the_readme_and_getting_started_begin_with_the_same_commands() {
+    let help = Invocation::definition().get_after_help().unwrap().to_string();
+    let in_help: Vec<_> = help.lines().filter_map(|line| line.strip_prefix("  ")).collect();
+    assert!(in_help[0].starts_with("mqbridge new"), "{help}");
+    for page in ["README.md", "docs/getting-started.md"] {
+        let blocks = MarkdownPage::read(Path::new(page)).blocks;
+        let lines = blocks.iter().filter(|block| block.language == "sh").flat_map(|block| block.text.lines());
+        let first: Vec<_> = lines.skip_while(|line| !line.starts_with("mqbridge ")).take(in_help.len()).collect();
+        assert_eq!(first, in_help, "{page}");
+    }
 }
 
 #[test]

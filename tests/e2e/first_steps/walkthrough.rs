@@ -4,22 +4,26 @@
 //! | In the page | What happens |
 //! | --- | --- |
 //! | a block `sh` | Each command runs in `sh` and must succeed. `cd` holds for all later ones |
-//! | `mqbridge run` | gets a terminal of its own; the page goes on when it is ready |
+//! | `mqbridge run`, `python3 consumer.py` | gets a terminal of its own; the page goes on when it is ready |
 //! | a link `[up to step N](getting-started.md#…)` | Getting started runs up to the end of that step |
-//! | a link `[clean up](getting-started.md#clean-up)` | That section runs. It must leave RabbitMQ without queues |
+//! | a link `[clean up](getting-started.md#clean-up)` | That section runs, and the rest of the page is left out |
 //! | a block `text` | Its lines must appear, in this order, in the output of the last `sh` block or in one terminal |
-//! | a block `toml` after a line with ``rite `FILE` `` or ``dd this to `FILE` `` | is written to the file, or appended |
-//! | `<!-- stop: TEXT -->` | Ctrl-C in the terminals whose command contains the text |
-//! | a block of another language, and all that follows that link | is left out |
+//! | a block `toml` or `python` after a line with ``rite `FILE` `` or ``dd this to `FILE` `` | is written to the file, or appended |
+//! | `<!-- stop: TEXT -->` | Ctrl-C in the terminals whose command contains the text, or with `all` in every one |
+//! | any other block | is left out |
+//!
+//! A page must leave RabbitMQ as it has found it.
 //!
 //! Output is compared without regard to GUIDs, times, message numbers and runs of spaces; `…` stands for any text. A last command
 //! that only shows something is repeated until its output matches.
 //!
 //! The only substitutions are these, because fixed ports may be taken:
 //!
-//! * The ports 5672, 15672, 9180 and 1801 to 1809 become free ports: in commands, in `toml` blocks, and in the files that
-//!   `mqbridge new` has written. Output is translated back.
+//! * The ports 5672, 15672, 9180 and 1801 to 1809 become free ports: in commands, and in the files that the page
+//!   or `mqbridge new` has written. Output is translated back.
 //! * `send` without `--port` and `receive` without `--listen` get the substitute for their default.
+//!
+//! `python3` is `MQBRIDGE_TEST_PYTHON` if that is set, because it needs pika.
 //!
 //! An installed package has a file that comes before `./mqbridge.toml`, so every command must name its own. To catch one that
 //! does not, `MQBRIDGE_CONFIG` names a missing file. `cargo xtask package` sets `MQBRIDGE_TEST_PACKAGE` instead, on a machine
@@ -41,6 +45,9 @@ const REPEATABLE: [&str; 4] = ["mqbridge status", "mqbridge queue peek", "mqbrid
 /// Marks a command that takes messages from RabbitMQ. Each retry shows only those that have arrived since.
 const TAKES_MESSAGES: &str = "ack_requeue_false";
 const CLEAN_UP: &str = "## Clean up\n";
+const CONSUMER: &str = "python3 consumer.py";
+/// The commands that run until Ctrl-C, each with the text that it prints when it is ready.
+const LONG_RUNNING: [(&str, &str); 2] = [("mqbridge run", "event=ready"), (CONSUMER, "waiting for messages")];
 
 /// Runs the page `docs/NAME`.
 pub(crate) fn run(name: &str) {
@@ -48,6 +55,8 @@ pub(crate) fn run(name: &str) {
     reader.follow(&with_steps_of_getting_started(&page(name)));
     assert_eq!(reader.broker.rabbitmqctl(&["list_vhosts", "--silent"]).unwrap().trim(), "/");
     assert_eq!(reader.broker.rabbitmqctl(&["list_queues", "--silent"]).unwrap().trim(), "");
+    let exchanges = reader.broker.rabbitmqctl(&["list_exchanges", "name", "--silent"]).unwrap();
+    assert!(exchanges.split_whitespace().all(|name| name.starts_with("amq.")), "{exchanges}");
 }
 
 /// Runs a text in the form of a page.
@@ -64,10 +73,15 @@ fn with_steps_of_getting_started(text: &str) -> String {
     let first_page = page("getting-started.md");
     let Some((_, link)) = text.split_once("[up to step ") else { return text.to_owned() };
     let last_step: u8 = link.split_once(']').unwrap().0.parse().unwrap();
-    let (steps, _) = first_page.split_once(&format!("## {}. ", last_step + 1)).unwrap();
+    let (all_steps, clean_up) = first_page.split_once(CLEAN_UP).unwrap();
+    let steps = all_steps.split(&format!("## {}. ", last_step + 1)).next().unwrap();
     let (trial, _) = text.split_once("[clean up](getting-started.md#clean-up)").unwrap();
-    let (_, clean_up) = first_page.split_once(CLEAN_UP).unwrap();
     format!("{steps}{trial}\n{clean_up}")
+}
+
+/// The path is absolute, because the commands run in another folder.
+fn python() -> PathBuf {
+    std::env::var_os("MQBRIDGE_TEST_PYTHON").map_or_else(|| "python3".into(), |path| std::path::absolute(path).unwrap())
 }
 
 fn is_package_installed() -> bool {
@@ -124,7 +138,7 @@ impl WalkthroughRunner {
                 lines.by_ref().take_while(|line| *line != "```").flat_map(|line| [line, "\n"]).collect();
             match (language, std::mem::take(&mut prose)) {
                 ("sh", _) => self.type_block(&block),
-                ("toml", prose) => self.edit(prose, &block),
+                ("toml" | "python", prose) => self.edit(prose, &block),
                 ("text", _) => {
                     self.expect(&block);
                     compared += 1;
@@ -133,7 +147,7 @@ impl WalkthroughRunner {
             }
         }
         assert!(compared > 0, "the page shows no output");
-        assert!(self.terminals.is_empty(), "the page leaves a bridge running");
+        assert!(self.terminals.is_empty(), "the page leaves a program running");
     }
 
     fn type_block(&mut self, block: &str) {
@@ -141,9 +155,9 @@ impl WalkthroughRunner {
         for command in block.replace("\\\n", "").lines() {
             if command.starts_with("cd ") {
                 self.prelude.extend([command, "\n"]);
-            } else if command.starts_with("mqbridge run") {
+            } else if let Some((_, ready)) = LONG_RUNNING.iter().find(|(start, _)| command.starts_with(start)) {
                 let mut terminal = CapturedCommand::start(&mut self.shell(&format!("exec {command}")));
-                terminal.wait_for("event=ready");
+                terminal.wait_for(ready);
                 self.terminals.push((command.to_owned(), terminal));
             } else {
                 let (is_done, output) = self.execute_or_retry(command);
@@ -212,9 +226,11 @@ impl WalkthroughRunner {
     }
 
     fn stop(&mut self, text: &str) {
-        let stopped: Vec<_> = self.terminals.extract_if(.., |(command, _)| command.contains(text)).collect();
+        let is_meant = |command: &str| text == "all" || command.contains(text);
+        let stopped: Vec<_> = self.terminals.extract_if(.., |(command, _)| is_meant(command)).collect();
         assert!(!stopped.is_empty(), "no terminal runs {text}");
-        for (command, mut terminal) in stopped {
+        // The consumer is killed when it is dropped. Python would ignore Ctrl-C if the tests run in the background.
+        for (command, mut terminal) in stopped.into_iter().filter(|(command, _)| command != CONSUMER) {
             assert!(terminal.interrupt().success(), "{command}\n{}", terminal.text());
         }
     }
@@ -222,6 +238,7 @@ impl WalkthroughRunner {
     fn shell(&self, script: &str) -> Command {
         let mut command = Command::new("/bin/sh");
         let path = format!("{}:/usr/bin:/bin", self.home.path().join("bin").display());
+        let script = script.replace("python3 ", &format!("'{}' -u ", python().display()));
         command.args(["-ec", &format!("{}{script}", self.prelude)]).current_dir(self.home.path().join("empty"));
         command.env_clear().env("PATH", path).env("HOME", self.home.path());
         if !is_package_installed() {

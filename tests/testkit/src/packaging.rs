@@ -17,6 +17,8 @@ const PROGRAMS: Programs = Programs {
         "jq",
         // The test machine starts the broker of the system.
         "/usr/lib/rabbitmq/bin/rabbitmq-server",
+        // The guide's consumer runs there with the Python of the system.
+        "/usr/lib/python3/dist-packages/pika/__init__.py",
     ],
     packages: &[
         "dpkg",
@@ -29,6 +31,7 @@ const PROGRAMS: Programs = Programs {
         "buildah",
         "jq",
         "rabbitmq-server",
+        "python3-pika",
     ],
 };
 const CONTAINER_ENGINE: Programs = Programs {
