@@ -40,7 +40,7 @@ released! {
             RemoteMachine RemoteQueue RemoteTrace RetrySchedule RpcConnection SendRequest Sender SenderError
             SessionChoice SessionCloser SessionCounts SessionEnd SessionHandle SessionHandler SessionLimits SessionPool
             SessionPoolConfig SessionReport SessionRole SessionTally Sessions SettlementHandle Stop StopSwitch
-            TracedStep Unreachable Verdict Way WordCounters connect dial open_port resolve]
+            TracedStep TurnedAway Unreachable Verdict Way WordCounters connect dial open_port resolve]
         Anonymous: struct { }
         Arrival: same { msmq::net::ReceivedMessage }
         Clock: impl { start off_by now instant sleep_until sleep unix_now since_epoch }
@@ -98,11 +98,14 @@ released! {
         SessionRole: enum { Acceptor Initiator }
         SessionRole: impl { word }
         SessionTally: same { msmq::net::SessionCounts }
+        Sessions: generic { retain_turned_away }
         Sessions: impl { new places has_room report tally pending open lane_to lanes_to opened }
         SettlementHandle: impl { session_end stored rejected hold }
         Stop: impl { requested is_requested }
         StopSwitch: impl { new stop }
         TracedStep: struct { number purpose port opnum sent received status error is_finished; .. }
+        TurnedAway: impl { MAX_PAUSE }
+        TurnedAway: struct { address machine cause reason attempts first last; .. }
         Unreachable: struct { reason attempt again_at }
         Verdict: same { msmq::net::SettlementHandle }
         Way: same { msmq::net::SessionChoice }
@@ -313,8 +316,8 @@ released! {
         OutputFormat: enum { Text Json }
         Read: same { msmq_bodies::DecodedBody }
         ReadOptions: struct { shape lists code_page; .. }
-        Schema: impl { parse files classes to_json to_xml }
-        SchemaBody: struct { body class; .. }
+        Schema: impl { parse files classes operations has_data_contracts to_json to_xml to_wcf }
+        SchemaBody: struct { body class form soap_action warning is_empty; .. }
         SchemaMismatch: impl { redacted }
         Target: same { msmq_bodies::TargetFormat }
         TargetFormat: enum { ActiveXString XmlString Xml }
@@ -347,7 +350,7 @@ released! {
         BrokerConfig<()>: struct { uris tls heartbeat confirm_timeout connection_name }
         BrokerEntity: enum { Exchange{0} Queue{0} }
         BrokerUri: impl { parse expose holds_secret is_tls user password host port endpoint virtual_host heartbeat
-            frame_max channel_max connection_timeout mechanism warnings }
+            frame_max channel_max connection_timeout mechanism management_port_remedy warnings }
         ClientCertificate: struct { cert_file key_file }
         Connector: trait { name status inlet_status set_credential_source begin declare restrict_addresses
             restrict_to_queues held_up fault outlet inlet unconsumed queue_counts dead_connection_timeout stream
@@ -494,7 +497,7 @@ released! {
             column} TooMany{resource limit}; _ }
         ReadError: impl { remedy }
         RestingPlace: struct { queue why_removed_are_lost loses_incoming; .. }
-        Topology: impl { resting_places resting_places_from reach version queue has_exchange unseen }
+        Topology: impl { resting_places resting_places_from reach version queue has_exchange topic_bindings unseen }
         UrlError: enum { Form Login; _ }
     }
     mqbridge {
@@ -984,12 +987,13 @@ released! {
     mqbridge::directory {
         [AccountState Answer CertificateDigest Condition Directory DirectoryHealth Host Machine MachineAddress NoKey
             NotAMachineAddress NotAPathName ParseMachineAddressError PathName PrivacyLevel PublicKeys Queue Reach
-            Reachability RegistrationStatus Standing Unavailable User cached digest file ldap published registration]
+            Reachability RegistrationStatus Standing Unavailable User UserQuery cached digest file ldap published
+            registration]
         CertificateDigest: struct { 0 }
         Condition: same { mqbridge::directory::DirectoryHealth }
         Directory: trait { is_kept_elsewhere name condition advice user_by_sid user_by_certificate machine_by_guid
             machine_by_name queue_by_guid queue_by_path user_by_sid_anew machine_by_guid_anew queue_by_path_anew
-            account_state names_of_groups }
+            account_state user_for machine_of_queue lacks_machine names_of_groups }
         DirectoryHealth: struct { kind reach cache }
         Host: enum { Ip{0} Name{0} }
         Machine: impl { key_for key_for_jwe }
@@ -1237,7 +1241,7 @@ released! {
             RemoteMachine RemoteQueue RemoteTrace RetrySchedule RpcConnection SendRequest Sender SenderError
             SessionChoice SessionCloser SessionCounts SessionEnd SessionHandle SessionHandler SessionLimits SessionPool
             SessionPoolConfig SessionReport SessionRole SessionTally Sessions SettlementHandle Stop StopSwitch
-            TracedStep Unreachable Verdict Way WordCounters connect dial open_port resolve]
+            TracedStep TurnedAway Unreachable Verdict Way WordCounters connect dial open_port resolve]
         Anonymous: same { msmq::net::Anonymous }
         Arrival: same { msmq::net::ReceivedMessage }
         Clock: same { msmq::net::Clock }
@@ -1292,6 +1296,7 @@ released! {
         Stop: same { msmq::net::Stop }
         StopSwitch: same { msmq::net::StopSwitch }
         TracedStep: same { msmq::net::TracedStep }
+        TurnedAway: same { msmq::net::TurnedAway }
         Unreachable: same { msmq::net::Unreachable }
         Verdict: same { msmq::net::SettlementHandle }
         Way: same { msmq::net::SessionChoice }
