@@ -68,6 +68,7 @@ pub use runtime::{Bridge, BridgeParts, KeySlots, StartError};
 pub use services::balance::RouteBalance;
 pub use services::live::Reloadable;
 pub(crate) use services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
+pub(crate) use services::replay_command::config_option;
 pub use services::route_state::{RouteState, RouteStates};
 pub use tracking::acks::Acknowledger;
 #[cfg(any(test, fuzzing))]

@@ -4,10 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::queue_names::{FAILED, short_name, system_queue};
+use crate::config::SYSTEM_FILE;
 use crate::telemetry::text::shell_quoted;
-
-/// The file that commands use without `--config`.
-const SYSTEM_FILE: &str = "/etc/mqbridge/mqbridge.toml";
 
 /// Formats `mqbridge queue replay` so that it can be pasted into a shell in any folder. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -18,10 +16,7 @@ pub(crate) struct ReplayCommand {
 
 impl ReplayCommand {
     pub(crate) fn new(config_file: Option<&Path>) -> Self {
-        let file = config_file.and_then(|file| std::path::absolute(file).ok());
-        let file = file.filter(|file| file != Path::new(SYSTEM_FILE));
-        let config = file.map(|file| format!(" --config {}", shell_quoted(&file.to_string_lossy())));
-        Self { config: config.unwrap_or_default().into() }
+        Self { config: config_file.map(config_option).unwrap_or_default().into() }
     }
 
     /// Returns the command for the failed messages of a route. Without a route, it names the queue, or `failed` in place
@@ -40,6 +35,12 @@ impl ReplayCommand {
         };
         format!("mqbridge queue replay {selection}{}", self.config)
     }
+}
+
+/// Returns `--config` with a leading space, or nothing for the file that commands use without it.
+pub(crate) fn config_option(file: &Path) -> String {
+    let file = std::path::absolute(file).ok().filter(|file| file != Path::new(SYSTEM_FILE));
+    file.map(|file| format!(" --config {}", shell_quoted(&file.to_string_lossy()))).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ const REPLAY: &str = "This works for failed messages of both directions. A messa
 /// A subcommand with its selection. The released arguments have no fields for all of it.
 #[derive(Debug)]
 pub(in crate::commands) struct QueueJob {
-    config: ConfigArgs,
+    pub(super) config: ConfigArgs,
     pub(super) order: QueueOrder,
     pub(super) json: bool,
     /// The file of an export, or of `--save-body`.

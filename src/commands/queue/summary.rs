@@ -9,7 +9,7 @@ use serde_json::json;
 use super::client::{self, Outcome};
 use super::job::QueueJob;
 use super::{Done, report};
-use crate::bridge::{FailureGroup, OperationCounts};
+use crate::bridge::{FailureGroup, OperationCounts, config_option};
 use crate::commands::context::CommandContext;
 use crate::commands::output::{CommandOutput, write_escaped};
 use crate::telemetry::text::{counted, shell_quoted, span};
@@ -28,7 +28,7 @@ pub(super) async fn run(job: &QueueJob, socket: &Path, context: &mut CommandCont
     let Outcome { result, completion } = client::follow(socket, &job.order, "counted").await?;
     let failures: Failures = client::understood(result, socket)?;
     let is_unmatched = failures.messages == 0 && !job.order.conditions.is_empty();
-    let text = if is_unmatched { String::new() } else { render(&failures, context.now) };
+    let text = if is_unmatched { String::new() } else { render(&failures, &job.config.config, context.now) };
     CommandOutput::new(text, json!(failures)).print(job.json, context.out);
     let exit = report(&OperationCounts { unreadable: failures.unreadable, ..OperationCounts::default() }, context);
     completion?;
@@ -36,7 +36,7 @@ pub(super) async fn run(job: &QueueJob, socket: &Path, context: &mut CommandCont
     Ok(exit)
 }
 
-fn render(Failures { messages, groups, .. }: &Failures, now: jiff::Timestamp) -> String {
+fn render(Failures { messages, groups, .. }: &Failures, config_file: &Path, now: jiff::Timestamp) -> String {
     if groups.is_empty() {
         return "no failed messages\n".to_owned();
     }
@@ -61,10 +61,12 @@ fn render(Failures { messages, groups, .. }: &Failures, now: jiff::Timestamp) ->
             );
         }
     }
+    // Without it, a pasted command could act on the bridge of an installed package.
+    let config = config_option(config_file);
     let _ = writeln!(
         out,
-        "\n{}. To select some, add --where route=NAME or --where reason=WORD:\n  mqbridge queue peek failed\n  \
-         mqbridge queue replay failed\n  mqbridge queue purge failed --where id=ID",
+        "\n{}. To select some, add --where route=NAME or --where reason=WORD:\n  mqbridge queue peek failed{config}\n  \
+         mqbridge queue replay failed{config}\n  mqbridge queue purge failed{config} --where id=ID",
         counted(*messages, "failed message")
     );
     out

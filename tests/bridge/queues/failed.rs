@@ -50,6 +50,7 @@ fn failed_messages_are_counted_and_found_by_route_and_reason() {
     assert_eq!(json!(groups.collect::<Vec<_>>()), json!([["invoices", 3], ["orders", 2], [null, 2]]), "{summary}");
     let text = bridge.ok(&["queue", "failed"]);
     assert!(text.contains("moved by an operator") && text.contains("7 failed messages"), "{text}");
+    assert_eq!(text.matches(" failed --config /").count(), 3, "a pasted command must reach this bridge: {text}");
 
     // An unquoted id loses its backslash in a shell.
     let id = format!("id={}", message("orders", 4).id()).replace('\\', "");
