@@ -289,7 +289,8 @@ fn log_closed(identity: &Identity, problem: &Problem, ending: Ending, duration_s
                  no message to replay"
             ),
         ),
-        Ending::Reloaded => ("reloaded", format!("resolved by a reload after {duration}")),
+        // The two may only coincide, so the sentence names no cause.
+        Ending::Reloaded => ("reloaded", format!("resolved after {duration}, at the time of a reload")),
         Ending::Emptied => (
             "emptied",
             format!(
