@@ -1,4 +1,4 @@
-//! The templates for encrypted messages, set up as "Senders on Windows" in `docs/security-modes.md` says. The sender
+//! The templates for encrypted messages, set up as "Setting up senders on Windows" in `docs/encryption.md` says. The sender
 //! takes the queue's GUID and the public key from the domain, as Windows does.
 
 use std::fs;

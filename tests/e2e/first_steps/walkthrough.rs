@@ -4,7 +4,7 @@
 //! | In the page | What happens |
 //! | --- | --- |
 //! | a block `sh` | Each command runs in `sh` and must succeed. `cd` holds for all later ones |
-//! | `mqbridge run`, `python3 consumer.py` | gets a terminal of its own; the page goes on when it is ready |
+//! | `mqbridge run`, and a `consumer.py` | gets a terminal of its own; the page goes on when it is ready |
 //! | a link `[up to step N](getting-started.md#…)` | Getting started runs up to the end of that step |
 //! | a link `[clean up](getting-started.md#clean-up)` | That section runs, and the rest of the page is left out |
 //! | a block `text` | Its lines must appear, in this order, in the output of the last `sh` block or in one terminal |
@@ -23,7 +23,8 @@
 //!   or `mqbridge new` has written. Output is translated back.
 //! * `send` without `--port` and `receive` without `--listen` get the substitute for their default.
 //!
-//! `python3` is `MQBRIDGE_TEST_PYTHON` if that is set, because it needs pika.
+//! `python3` is `MQBRIDGE_TEST_PYTHON` if that is set, because it needs pika and cryptography. The package's
+//! folder of documents is the current one, and `RABBIT_URI` leads its examples to the private broker.
 //!
 //! An installed package has a file that comes before `./mqbridge.toml`, so every command must name its own. To catch one that
 //! does not, `MQBRIDGE_CONFIG` names a missing file. `cargo xtask package` sets `MQBRIDGE_TEST_PACKAGE` instead, on a machine
@@ -45,9 +46,10 @@ const REPEATABLE: [&str; 4] = ["mqbridge status", "mqbridge queue peek", "mqbrid
 /// Marks a command that takes messages from RabbitMQ. Each retry shows only those that have arrived since.
 const TAKES_MESSAGES: &str = "ack_requeue_false";
 const CLEAN_UP: &str = "## Clean up\n";
-const CONSUMER: &str = "python3 consumer.py";
+const DOCUMENTS: &str = "/usr/share/doc/mqbridge";
 /// The commands that run until Ctrl-C, each with the text that it prints when it is ready.
-const LONG_RUNNING: [(&str, &str); 2] = [("mqbridge run", "event=ready"), (CONSUMER, "waiting for messages")];
+const LONG_RUNNING: [(&str, &str); 3] =
+    [("mqbridge run", "event=ready"), ("python3 consumer.py", "waiting for messages"), ("/consumer.py", "")];
 
 /// Runs the page `docs/NAME`.
 pub(crate) fn run(name: &str) {
@@ -155,7 +157,7 @@ impl WalkthroughRunner {
         for command in block.replace("\\\n", "").lines() {
             if command.starts_with("cd ") {
                 self.prelude.extend([command, "\n"]);
-            } else if let Some((_, ready)) = LONG_RUNNING.iter().find(|(start, _)| command.starts_with(start)) {
+            } else if let Some((_, ready)) = LONG_RUNNING.iter().find(|(part, _)| command.contains(part)) {
                 let mut terminal = CapturedCommand::start(&mut self.shell(&format!("exec {command}")));
                 terminal.wait_for(ready);
                 self.terminals.push((command.to_owned(), terminal));
@@ -229,8 +231,8 @@ impl WalkthroughRunner {
         let is_meant = |command: &str| text == "all" || command.contains(text);
         let stopped: Vec<_> = self.terminals.extract_if(.., |(command, _)| is_meant(command)).collect();
         assert!(!stopped.is_empty(), "no terminal runs {text}");
-        // The consumer is killed when it is dropped. Python would ignore Ctrl-C if the tests run in the background.
-        for (command, mut terminal) in stopped.into_iter().filter(|(command, _)| command != CONSUMER) {
+        // A consumer is killed when it is dropped. Python would ignore Ctrl-C if the tests run in the background.
+        for (command, mut terminal) in stopped.into_iter().filter(|(command, _)| command.starts_with("mqbridge")) {
             assert!(terminal.interrupt().success(), "{command}\n{}", terminal.text());
         }
     }
@@ -239,8 +241,9 @@ impl WalkthroughRunner {
         let mut command = Command::new("/bin/sh");
         let path = format!("{}:/usr/bin:/bin", self.home.path().join("bin").display());
         let script = script.replace("python3 ", &format!("'{}' -u ", python().display()));
+        let script = script.replace(DOCUMENTS, &format!("'{}'", std::env::current_dir().unwrap().display()));
         command.args(["-ec", &format!("{}{script}", self.prelude)]).current_dir(self.home.path().join("empty"));
-        command.env_clear().env("PATH", path).env("HOME", self.home.path());
+        command.env_clear().env("PATH", path).env("HOME", self.home.path()).env("RABBIT_URI", self.broker.uri());
         if !is_package_installed() {
             command.env("MQBRIDGE_CONFIG", self.home.path().join("of-the-package.toml"));
         }

@@ -17,8 +17,9 @@ const PROGRAMS: Programs = Programs {
         "jq",
         // The test machine starts the broker of the system.
         "/usr/lib/rabbitmq/bin/rabbitmq-server",
-        // The guide's consumer runs there with the Python of the system.
+        // The guide's consumers run there with the Python of the system.
         "/usr/lib/python3/dist-packages/pika/__init__.py",
+        "/usr/lib/python3/dist-packages/cryptography/__init__.py",
     ],
     packages: &[
         "dpkg",
@@ -32,6 +33,7 @@ const PROGRAMS: Programs = Programs {
         "jq",
         "rabbitmq-server",
         "python3-pika",
+        "python3-cryptography",
     ],
 };
 const CONTAINER_ENGINE: Programs = Programs {
