@@ -1,4 +1,4 @@
-//! The kept messages and the shared ledger of a killed bridge of version 0.3.0.
+//! The kept messages and the shared ledger of a killed bridge of version 0.3.0, and of one of 0.7.0.
 
 use connector_api::{Address, IncomingMessage};
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
@@ -11,17 +11,19 @@ use super::{acknowledge, contents, make_original, ordinals, published, received,
 use crate::harness::bridge::store;
 use crate::harness::setup::{Builder, RunningBridge, Setup};
 
-const STATE: &str = "format-3-ledger";
-/// A minute after the kill.
-const RESTARTED_AT: i64 = 1_798_578_829;
+/// A fixture, a minute after its kill, and the number of its messages.
+type State = (&'static str, i64, usize);
+
+const FORMAT_3: State = ("format-3-ledger", 1_798_578_829, 11);
+const FORMAT_4: State = ("format-4", 1_799_180_224, 15);
 const RECEIPTS: &str = r"outgoing:DIRECT=OS:win02\private$\receipts";
 
 /// Returns the folder of the killed bridge with the broker as it left it, and `win02`, which is on.
-async fn unpacked(builder: Builder) -> (Setup, FakeQueueManager) {
+async fn unpacked((name, restarted_at, _): State, builder: Builder) -> (Setup, FakeQueueManager) {
     let mut setup = builder.impatient().build();
-    unpack(STATE, setup.path());
+    unpack(name, setup.path());
     make_original(&setup.path().join("state/store.watermark"));
-    set_clock(&setup, RESTARTED_AT);
+    set_clock(&setup, restarted_at);
     setup.guid = received(&setup, "receipt-1").id().source;
 
     let entries = (0..).map_while(|offset| std::fs::read(setup.path().join(format!("ledger/{offset}"))).ok());
@@ -74,43 +76,51 @@ async fn complete_receipts(setup: &Setup, win02: &FakeQueueManager, running: &Ru
 
 #[tokio::test]
 async fn every_message_is_there_before_and_after_a_run_without_a_broker() {
-    let ((setup, mut win02), expected) = (unpacked(Builder::in_process()).await, manifest(STATE));
-    assert_eq!(expected.values().map(Vec::len).sum::<usize>(), 11);
-    assert_eq!(contents(&setup).await, expected);
+    for state in [FORMAT_3, FORMAT_4] {
+        let ((setup, mut win02), expected) = (unpacked(state, Builder::in_process()).await, manifest(state.0));
+        assert_eq!(expected.values().map(Vec::len).sum::<usize>(), state.2);
+        assert_eq!(contents(&setup).await, expected);
 
-    win02.switch_off().await;
-    setup.system.disconnect("away");
-    let running = start(&setup).await;
-    for (queue, messages) in &expected {
-        assert_eq!(running.peek(queue).len(), messages.len(), "{queue}");
+        win02.switch_off().await;
+        setup.system.disconnect("away");
+        let running = start(&setup).await;
+        for (queue, messages) in &expected {
+            assert_eq!(running.peek(queue).len(), messages.len(), "{queue}");
+        }
+        running.bridge.stop().await.unwrap();
+        assert_eq!(contents(&setup).await, expected);
     }
-    running.bridge.stop().await.unwrap();
-    assert_eq!(contents(&setup).await, expected);
 }
 
 #[tokio::test]
 async fn the_same_bridge_completes_its_open_deliveries() {
-    let (setup, win02) = unpacked(Builder::in_process()).await;
-    let running = start(&setup).await;
-    complete_receipts(&setup, &win02, &running).await;
-    running.wait_for_depth(RECEIPTS, 1).await;
-    running.crash().await;
+    for state in [FORMAT_3, FORMAT_4] {
+        let (setup, win02) = unpacked(state, Builder::in_process()).await;
+        let running = start(&setup).await;
+        complete_receipts(&setup, &win02, &running).await;
+        running.wait_for_depth(RECEIPTS, 1).await;
+        running.crash().await;
+    }
 }
 
 #[tokio::test]
 async fn another_bridge_takes_the_open_deliveries_over_from_the_ledger_alone() {
-    thread_log::install();
-    let (mut setup, win02) = unpacked(Builder::in_process().name("bridge02")).await;
-    setup.guid = FakeQueueManager::new("bridge02").guid;
-    let running = setup.start().await;
-    assert_eq!(complete_receipts(&setup, &win02, &running).await.id().source, setup.guid);
-    assert!(eventually("the takeover", || thread_log::take_lines("takeover_finished").pop()).await.contains("count=4"));
-    running.crash().await;
+    for state in [FORMAT_3, FORMAT_4] {
+        thread_log::install();
+        let (mut setup, win02) = unpacked(state, Builder::in_process().name("bridge02")).await;
+        setup.guid = FakeQueueManager::new("bridge02").guid;
+        let running = setup.start().await;
+        assert_eq!(complete_receipts(&setup, &win02, &running).await.id().source, setup.guid);
+        assert!(
+            eventually("the takeover", || thread_log::take_lines("takeover_finished").pop()).await.contains("count=4")
+        );
+        running.crash().await;
+    }
 }
 
 #[tokio::test]
 async fn every_kind_of_kept_message_is_replayed_once_its_cause_is_gone() {
-    let (setup, win02) = unpacked(Builder::in_process().settings("accept_as = ['linuxbox']")).await;
+    let (setup, win02) = unpacked(FORMAT_3, Builder::in_process().settings("accept_as = ['linuxbox']")).await;
     let notices = std::fs::read_to_string(setup.path().join("routes/notices.toml")).unwrap();
     setup.write("routes/notices.toml", notices.replace("1 MiB", "2 MiB"));
     let running = start(&setup).await;
@@ -128,5 +138,28 @@ async fn every_kind_of_kept_message_is_replayed_once_its_cause_is_gone() {
     wait_for_body(&win02, &b"notice ".repeat(150_000)).await;
     wait_for_body(&win02, b"receipt 1").await;
     assert_eq!(running.ordinals("system$;refused"), [4], "the payment is still not encrypted");
+    running.crash().await;
+}
+
+/// Version 0.7.0 has returned the third notice, and has noted in the route's history that it did not fit.
+#[tokio::test]
+async fn a_route_that_lacked_room_continues_and_recognises_its_redeliveries() {
+    let (setup, _win02) = unpacked(FORMAT_4, Builder::in_process()).await;
+    let mut win03 = FakeQueueManager::new("win03");
+    win03.switch_on().await;
+    setup.know(&[&win03]);
+    let body = |number| format!("notice {number} ").repeat(45_000);
+    // The first two were acknowledged, but a broker can lose an acknowledgment.
+    for number in 1..=3 {
+        let address = Address { exchange: String::new(), routing_key: "notices".to_owned() };
+        let notice = IncomingMessage::new(address, body(number).into());
+        let message_id = Some(format!("id {number}"));
+        setup.system.put("notices", IncomingMessage { message_id, redelivered: true, ..notice });
+    }
+    let running = start(&setup).await;
+    until("all are settled", || setup.system.waiting("notices") + setup.system.unsettled("notices") == 0).await;
+    let arrived = win03.wait_for(3).await;
+    assert!(arrived.iter().map(|message| &message.properties.body[..]).eq([1, 2, 3].map(body).map(String::into_bytes)));
+    assert_eq!(ordinals(&published(&setup, "samples", 2).await), [5, 6]);
     running.crash().await;
 }
