@@ -29,7 +29,7 @@ fn runs_by_default(file: &Path) -> bool {
 #[test]
 fn a_test_that_needs_a_tool_is_in_a_target_with_test_false() {
     // These name tools without using them.
-    let exempt = [file!(), "tests/operator/released/api.rs", "tests/testkit/tests/missing_tools.rs"];
+    let exempt = [file!(), "tests/testkit/tests/missing_tools.rs"];
     for file in ["tests", "crates", "connectors"].into_iter().flat_map(source::files) {
         if runs_by_default(&file) && !exempt.iter().any(|name| file.ends_with(name)) {
             assert_eq!(tool_in(&file), None, "{}", file.display());

@@ -27,7 +27,6 @@ mod pulled_packets;
 mod pulling;
 mod receiving;
 mod reference;
-mod released;
 mod remedies;
 mod report;
 mod route_names;

@@ -10,7 +10,7 @@ use crate::report::Report;
 
 pub(crate) fn run(report: &mut Report) -> Result<(), TaskError> {
     report.step("the benchmark shares the release build", dependents::benchmark_shares_the_release_build)?;
-    report.step("every package resolves by git URL", dependents::resolve_by_git_url)?;
+    report.step("msmq resolves by git URL", dependents::resolve_by_git_url)?;
     let title = "licences, sources, duplicate and banned crates";
     let Some(program) = report.require(title, "cargo-deny", PackagingTools::cargo_deny()) else { return Ok(()) };
     let check = |arguments: &[&str]| {

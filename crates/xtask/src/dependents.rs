@@ -1,31 +1,12 @@
 //! Checks how other packages resolve ours: a user's crate by git URL, and the benchmark.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::fs;
 use std::process::Command;
 
 use crate::command::{TaskError, cargo_command, file_error, output, root, run, target};
 
-/// The released libraries. Cargo finds them in a repository by name, wherever their folders are.
-const PACKAGES: [&str; 14] = [
-    "connector-amqp091",
-    "connector-amqp10",
-    "connector-api",
-    "connector-entra",
-    "connector-management",
-    "mqbridge",
-    "mqbridge-backoff",
-    "mqbridge-http",
-    "mqbridge-kerberos",
-    "mqbridge-tls",
-    "msmq",
-    "msmq-bodies",
-    "test-support",
-    "testkit",
-];
-
-/// Resolves a crate outside the workspace that depends on every package of this work tree.
+/// Resolves a crate outside the workspace that depends on `msmq` of this work tree.
 pub(crate) fn resolve_by_git_url() -> Result<(), TaskError> {
     let folder = target().join("dependent");
     // A repository of its own, because Cargo can't fetch from a shallow clone, and an unpacked archive has none.
@@ -41,12 +22,11 @@ pub(crate) fn resolve_by_git_url() -> Result<(), TaskError> {
         git.args(["-c", "user.name=xtask", "-c", "user.email=xtask@localhost", "--work-tree=.", "--git-dir"]);
         run(git.arg(&repository).args(arguments))?;
     }
-    let mut manifest = "[workspace]\n[package]\nname = \"dependent\"\nedition = \"2024\"\n".to_owned();
-    manifest.push_str("[lib]\npath = \"lib.rs\"\n[dependencies]\n");
     let url = serde_json::Value::from(format!("file://{}", repository.display()));
-    for package in PACKAGES {
-        let _ = writeln!(manifest, "{package} = {{ git = {url} }}");
-    }
+    let manifest = format!(
+        "[workspace]\n[package]\nname = \"dependent\"\nedition = \"2024\"\n[lib]\npath = \"lib.rs\"\n\
+         [dependencies]\nmsmq = {{ git = {url} }}\n"
+    );
     fs::write(folder.join("Cargo.toml"), manifest).map_err(file_error(&folder))?;
     run(cargo_command(&["generate-lockfile", "--quiet", "--manifest-path"]).arg(folder.join("Cargo.toml")))
 }

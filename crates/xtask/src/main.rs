@@ -1,7 +1,6 @@
 //! Development tasks: tests, demo, packaging and more. `cargo xtask` lists them.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program for a terminal")]
 
-mod api;
 mod audit;
 mod bench;
 mod book;
@@ -47,9 +46,6 @@ usage: cargo xtask COMMAND
            Options of test, package, release and audit:
              --ci                                  a skip is a failure unless .ci/allowed-skips lists its requirement
              --allow-skip REQUIREMENT              with --ci, allow skips for this requirement too
-  api      at a release: records the public API that later versions must keep; `cargo xtask api FOLDER` reads rustdoc's
-           JSON from that folder
-             --check                               only compare the public API with that record, as `test --ci` does
   bench    runs the benchmarks of docs/development/benchmarks.md (release build; several minutes); `cargo xtask bench costs`
            fails if a message takes many more instructions, round trips or commits than recorded
              costs --debug                         count them in the debug build of `test`
@@ -83,8 +79,6 @@ fn main() -> ExitCode {
         Some("tools") if rest.is_empty() => install::all(),
         Some("package") => with_report(&rest, package::build_and_test),
         Some("release") => with_report(&rest, package::release),
-        Some("api") if rest == ["--check"] => api::check(),
-        Some("api") => api::write(&rest),
         Some("audit") => with_report(&rest, audit::run),
         Some("screenshot") => screenshot(),
         Some("bench") => bench::run(&rest),

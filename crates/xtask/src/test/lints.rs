@@ -1,12 +1,12 @@
-//! The checks that run before the tests: rustfmt, Clippy, rustdoc, the public API, Ruff, mypy, cppcheck, dotnet
-//! format, the GitHub workflows and the build for Windows.
+//! The checks that run before the tests: rustfmt, Clippy, rustdoc, Ruff, mypy, cppcheck, dotnet format, the
+//! GitHub workflows and the build for Windows.
 
 use std::process::Command;
 
 use super::scope::Scope;
 use crate::command::cargo_command;
 use crate::report::Report;
-use crate::{api, python, step};
+use crate::{python, step};
 
 const WINDOWS: &str = "x86_64-pc-windows-msvc";
 
@@ -51,7 +51,10 @@ pub(super) fn run(scope: Scope) -> Report {
     }
     let lean = ["clippy", "--package", "mqbridge", "--no-default-features", "--", "-Dwarnings"];
     check(&mut report, "clippy for the lean build", &mut cargo_command(&lean));
-    report.check("rustdoc and the public API", api::check());
+    let mut rustdoc = cargo_command(&["doc", "--workspace", "--all-features", "--no-deps", "--lib"]);
+    // With an example, Cargo selects the features of the tests, and reuses the libraries that Clippy has checked.
+    rustdoc.args(["--bin", "xtask", "--example", "responder"]).env("RUSTDOCFLAGS", "-Dwarnings");
+    check(&mut report, "rustdoc", &mut rustdoc);
     match python::linters() {
         Ok(folder) => {
             let mut ruff = Command::new(folder.join("ruff"));

@@ -1,3 +1,0 @@
-#!/bin/sh
-# Allows rustdoc's JSON output. Setting the variable for cargo itself would rebuild the libraries.
-RUSTC_BOOTSTRAP=1 exec rustdoc "$@"
