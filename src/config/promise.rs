@@ -51,7 +51,6 @@ enum Risk {
     SourceChanged,
     DestinationMoved,
     RouteChanged,
-    QuotaFull,
     Express,
     Refusal,
     Discarded,
@@ -99,7 +98,6 @@ impl Risk {
             Self::SourceChanged => "the route's section [from] changes while it is in transit",
             Self::DestinationMoved => "the name in to.queue moves to another machine while it is in transit",
             Self::RouteChanged => "the route changes while it is in transit",
-            Self::QuotaFull => "something fails after a quota or the disk was full",
             Self::Express if direction == Direction::FromMsmq => "it is express and the broker restarts",
             Self::Express => "it is express and Windows restarts",
             Self::Refusal => "Windows refuses it, or its time limit ends there",
@@ -213,7 +211,6 @@ impl ReturnRoute {
                 (Risk::NoSingleActiveConsumer, !has_ledger && !broker.has_single_active_consumer),
                 (Risk::OtherConsumer, true),
                 (Risk::DelayedRetry, !broker.never_delays_returns),
-                (Risk::QuotaFull, true),
                 (Risk::RouteChanged, true),
             ]),
             takeover_needs_former_bridge: has_ledger && !is_direct,
@@ -273,7 +270,9 @@ impl fmt::Display for Promise {
         if self.takeover_needs_former_bridge {
             writeln!(f, "  After a crash, a standby waits until the crashed bridge is back.")?;
         }
-        writeln!(f, "  A failed message is overtaken until you replay it, and can be lost if refused_quota is full.")?;
+        let loss =
+            if self.direction == Direction::FromMsmq { ", and can be lost if refused_quota is full" } else { "" };
+        writeln!(f, "  A failed message is overtaken until you replay it{loss}.")?;
         for (what, risks) in
             [("lost", &self.loss), ("repeated", &self.duplicates), ("overtaken within its priority", &self.reordering)]
         {

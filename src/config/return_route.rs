@@ -218,8 +218,6 @@ pub(super) fn read(
     let ledger = ledger.map(|it| ((&from, "ledger"), it)).or(implied.map(|it| ((root, "shared"), it)));
     let ledger =
         ledger.map(|(key, ledger)| super::ledger::check(key, ledger, (&route, acknowledge), surroundings.connectors));
-    // A "confirmed" route may have several bridges. They need the same prefetch, which only a ledger can name.
-    let adapts_prefetch = is_transactional && (!is_confirmed || ledger.is_some()) && !from.has("prefetch");
     let keep_expired = route.to.dead_letter || !to.has("dead_letter");
     Some((
         route,
@@ -227,7 +225,6 @@ pub(super) fn read(
             acknowledge,
             keep_message_id,
             keep_expired,
-            adapts_prefetch,
             translate_addresses,
             replies,
             body,

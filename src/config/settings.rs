@@ -71,8 +71,6 @@ pub(crate) struct ReturnOptions {
     pub(crate) keep_message_id: bool,
     /// A message that expires on the bridge becomes a dead letter. Cleared by `to.dead_letter = false`.
     pub(crate) keep_expired: bool,
-    /// The route is transactional, is `"safe"` or has a ledger, and does not set `from.prefetch`.
-    pub(crate) adapts_prefetch: bool,
     /// `declare = true`: the route creates its missing queue in the broker.
     pub(crate) declare: bool,
     /// `to.translate_addresses`: endpoint addresses in a framework's headers are rewritten for MSMQ.
@@ -283,7 +281,6 @@ impl Default for ReturnOptions {
             acknowledge: Acknowledge::Safe,
             keep_message_id: true,
             keep_expired: false,
-            adapts_prefetch: false,
             declare: false,
             translate_addresses: false,
             replies: ReplyOptions::default(),
@@ -306,12 +303,11 @@ impl ReturnOptions {
 
     /// Returns the keys that differ from the default.
     fn changed_keys(&self) -> Vec<&'static str> {
-        // `keep_expired` and `adapts_prefetch` follow from absent keys, and such files have always loaded.
+        // `keep_expired` follows from an absent key, and such files have always loaded.
         let Self {
             acknowledge,
             keep_message_id,
             keep_expired: _,
-            adapts_prefetch: _,
             declare: _,
             translate_addresses,
             ref replies,

@@ -355,10 +355,9 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
     };
     writeln!(
         f,
-        "  holds at most {} for a destination; {} deliveries open{}, settled {settled}",
+        "  stops at {} for a destination; {} deliveries open, settled {settled}",
         Size(to.quota),
         from.prefetch,
-        if options.adapts_prefetch && options.ledger.is_none() { " (more during a backlog)" } else { "" }
     )?;
     if let Some(ledger) = &options.ledger {
         writeln!(f, "  records what it sends in the stream {ledger:?}, so that another bridge can take over")?;

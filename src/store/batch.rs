@@ -28,7 +28,7 @@ use super::schema::{self, MessageKey, RowHeader, cut};
 use super::sequences::Sequences;
 use super::{
     BrokerMessageKey, DeliveryRecord, DeliveryUpdate, Enqueued, LetterOutcome, NewMessage, Note, Position, QueueId,
-    Requeued, RowKey, SetAside, Shared, StoreError, StoredMessage, Stream, Transferred,
+    Requeued, RowKey, SetAside, Shared, StoreError, StoredDelivery, StoredMessage, Stream, Transferred,
 };
 use crate::mqqb::sequence::OrderCheck;
 
@@ -38,6 +38,10 @@ enum QuotaMode {
     WithinQuotas,
     /// Like `WithinQuotas`, but never in the reserve for short queues, of which a peer can create many.
     OutsideReserve,
+    /// For what a broker has delivered. The volume's reserve applies, but not the store's quota.
+    BeyondStoreQuota,
+    /// Like `BeyondStoreQuota`, and its queue's quota is only a high-water mark.
+    HighWater,
     Unlimited,
 }
 
@@ -187,7 +191,7 @@ impl WriterState {
 pub(super) enum RequestOutcome {
     Store(Result<Enqueued, StoreError>),
     Refused(Result<(Enqueued, LetterOutcome), StoreError>),
-    Deliveries(Vec<Result<Position, StoreError>>),
+    Deliveries(Vec<Result<StoredDelivery, StoreError>>),
     Removed(u64),
     Matched(Vec<Position>),
     Requeued(Vec<Requeued>),
@@ -307,7 +311,7 @@ pub(super) fn apply(
     for request in requests {
         outcomes.push(match request {
             Request::Store { message, may_be_repeated, .. } => {
-                RequestOutcome::Store(batch.store_in_stream(message, *may_be_repeated, None))
+                RequestOutcome::Store(batch.store_in_stream(message, *may_be_repeated))
             }
             Request::StoreDeliveries { deliveries, .. } => {
                 let outcomes = deliveries.iter().map(|delivery| batch.store_delivery(transaction, delivery));
@@ -337,8 +341,9 @@ pub(super) fn apply(
             Request::Replace { instead, stream, .. } => {
                 RequestOutcome::Store(in_stream(stream.as_ref(), || batch.replace_within_quotas(instead)))
             }
-            Request::Restore { message, reason, route, .. } => {
-                RequestOutcome::Store(batch.restore(message, reason.as_ref(), route.as_deref()))
+            Request::Restore { message, reason, route, is_delivery, .. } => {
+                let room = if *is_delivery { QuotaMode::BeyondStoreQuota } else { QuotaMode::WithinQuotas };
+                RequestOutcome::Store(batch.restore(message, room, reason.as_ref(), route.as_deref()))
             }
             Request::Remove { queue, positions, companions, keep, .. } => {
                 let not_kept = match keep {
@@ -437,13 +442,8 @@ impl<'r> Batch<'_, 'r> {
     }
 
     /// Stores a message, unless an earlier message of its stream failed.
-    fn store_in_stream(
-        &mut self,
-        message: &'r NewMessage,
-        may_be_repeated: bool,
-        route: Option<&str>,
-    ) -> Result<Enqueued, StoreError> {
-        let past = MessageHistory { may_be_repeated, reason: None, route };
+    fn store_in_stream(&mut self, message: &'r NewMessage, may_be_repeated: bool) -> Result<Enqueued, StoreError> {
+        let past = MessageHistory { may_be_repeated, ..MessageHistory::default() };
         in_stream(message.stream.as_ref(), || match self.store_row(message, QuotaMode::WithinQuotas, past) {
             Err(error @ StoreError::QueueFull { used, quota }) => {
                 let instead = message.if_full.as_ref().ok_or(error)?;
@@ -513,9 +513,9 @@ impl<'r> Batch<'_, 'r> {
             QuotaMode::WithinQuotas => quota.check(in_store, used, bytes)?,
             QuotaMode::OutsideReserve => quota.check(in_store, u64::MAX, bytes)?,
             // A companion message obeys its own queue's quota, but may exceed the store's.
-            QuotaMode::Unlimited => {}
+            QuotaMode::Unlimited | QuotaMode::BeyondStoreQuota | QuotaMode::HighWater => {}
         }
-        if used.saturating_add(bytes) > message.queue_quota {
+        if room != QuotaMode::HighWater && used.saturating_add(bytes) > message.queue_quota {
             return Err(StoreError::QueueFull { used, quota: message.queue_quota });
         }
         let arrival = ledger.add(message.queue, bytes).ok_or(StoreError::NoSuchQueue(message.queue))?;

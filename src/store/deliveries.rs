@@ -38,6 +38,13 @@ pub(crate) struct NewDelivery {
     pub(super) is_retry: bool,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoredDelivery {
+    pub(crate) position: Position,
+    /// Whether its queue has now reached its own quota or the store's.
+    pub(crate) is_full: bool,
+}
+
 /// A message of a route for an outgoing queue.
 #[derive(Clone, Debug)]
 pub(crate) struct ProtectedRow(pub(super) NewMessage);
@@ -139,12 +146,12 @@ impl DeliveryRecord {
 }
 
 impl Store {
-    /// Like [`Store::submit`] for each message, and commits its records with it. It does not block, so await
-    /// [`Store::ready`] first.
+    /// Like [`Store::submit`] for each message, but also beyond the quotas, and commits its records with it. It does not
+    /// block, so await [`Store::ready`] first.
     pub(crate) fn submit_deliveries(
         &self,
         deliveries: Vec<NewDelivery>,
-        done: impl FnOnce(Vec<Result<Position, StoreError>>) + Send + 'static,
+        done: impl FnOnce(Vec<Result<StoredDelivery, StoreError>>) + Send + 'static,
     ) {
         self.writer.shared.push(Request::StoreDeliveries { deliveries, done: Box::new(done) });
     }
@@ -244,7 +251,7 @@ pub(super) fn apply(notes: &mut Notes<'_>, update: &DeliveryUpdate) -> Result<()
 impl Store {
     pub(super) async fn store_delivery(&self, delivery: NewDelivery) -> Result<Position, StoreError> {
         let (done, outcome) = answer();
-        self.submit_deliveries(vec![delivery], |mut outcomes| done(outcomes.remove(0)));
+        self.submit_deliveries(vec![delivery], |mut outcomes| done(outcomes.remove(0).map(|it| it.position)));
         outcome.await
     }
 }

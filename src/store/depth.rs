@@ -133,6 +133,12 @@ impl QueueLedger {
         self.bytes
     }
 
+    /// Returns the bytes in those queues for other machines that hold `at_least` so many.
+    pub(super) fn outgoing_bytes(&self, at_least: u64) -> u64 {
+        let long = self.accounts.values().map(|account| &account.row).filter(|row| row.bytes >= at_least);
+        long.filter(|row| row.name.starts_with("outgoing:") || row.name.starts_with("sent:")).map(|row| row.bytes).sum()
+    }
+
     /// Returns the bytes in a queue and its sub-queues. Sub-queues are part of their queue (MS-MQMQ 2.1), so setting a
     /// message aside does not change this total. Journals are not counted.
     pub(super) fn bytes_with_sub_queues(&self, queue: QueueId) -> u64 {

@@ -81,7 +81,7 @@ use crate::mqqb::wire::MessageId;
 pub use self::broker_history::BrokerMessageDigest;
 pub use self::database::Medium;
 pub use self::deferred::{HeadState, Offer, OfferCallback, WritePolicy};
-pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, NewDelivery, ProtectedRow, RowKey};
+pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, NewDelivery, ProtectedRow, RowKey, StoredDelivery};
 pub use self::health::{StoreCondition, VolumeSpace};
 pub use self::latest::LatestMessages;
 pub use self::liveness::WriterLiveness;
@@ -444,6 +444,7 @@ impl Store {
             beat: WriterHeartbeat::default(),
             overdue_read: Mutex::new(None),
         });
+        writer_state.quota.on_commit(&writer_state.ledger);
         writer_state.ledger.publish_all(&shared.queues);
         let writer = Arc::clone(&shared);
         let thread = thread::Builder::new()

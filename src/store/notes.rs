@@ -89,24 +89,17 @@ impl Store {
         })
     }
 
-    /// Records what a route knows of the messages that it takes from a queue of a broker, and its raised prefetch.
+    /// Records what a route knows of the messages that it takes from a queue of a broker.
     pub(crate) fn note_history(
         &self,
         source: &str,
         history: Vec<u8>,
-        prefetch: Option<u16>,
     ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
-        let prefetch = Note { key: prefetch_key(source), value: prefetch.map(|count| count.to_be_bytes().into()) };
-        self.note(vec![Note { key: history_key(source), value: Some(history) }, prefetch])
+        self.note(vec![Note { key: history_key(source), value: Some(history) }])
     }
 
-    pub(crate) fn history_of(&self, source: &str) -> Result<(Option<Vec<u8>>, Option<u16>), StoreError> {
-        self.writer.shared.read(|transaction| {
-            let notes = transaction.open_table(schema::NOTES)?;
-            let history = notes.get(history_key(source).as_slice())?.map(|value| value.value().to_vec());
-            let prefetch = notes.get(prefetch_key(source).as_slice())?;
-            Ok((history, prefetch.and_then(|value| value.value().first_chunk().copied()).map(u16::from_be_bytes)))
-        })
+    pub(crate) fn history_of(&self, source: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        self.read_note(&history_key(source))
     }
 
     /// Records a machine whose messages get a GUID as their id, and deletes the one that it displaces.
@@ -165,10 +158,6 @@ impl Store {
 
 fn history_key(source: &str) -> Vec<u8> {
     [b"t", source.as_bytes()].concat()
-}
-
-fn prefetch_key(source: &str) -> Vec<u8> {
-    [b"w", source.as_bytes()].concat()
 }
 
 fn route_key(queue: &str) -> Vec<u8> {

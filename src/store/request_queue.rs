@@ -10,8 +10,8 @@ use tokio::sync::Notify;
 use super::deferred::reservations::IdBlock;
 use super::{
     DeliveryUpdate, Enqueued, Letter, LetterOutcome, NewDelivery, NewMessage, Note, Offer, OverflowAction, Position,
-    QueueId, Reason, Refusal, RefusalKind, Requeue, Requeued, RetentionQueue, SetAside, StoreError, Stream, Transfer,
-    Transferred,
+    QueueId, Reason, Refusal, RefusalKind, Requeue, Requeued, RetentionQueue, SetAside, StoreError, StoredDelivery,
+    Stream, Transfer, Transferred,
 };
 use crate::mqqb::wire::MessageId;
 
@@ -27,7 +27,7 @@ const BATCH_BYTES: usize = 16 << 20;
 pub(super) type CompletionCallback<T> = Box<dyn FnOnce(Result<T, StoreError>) + Send>;
 
 /// Like a [`CompletionCallback`], with an outcome for each delivery.
-type DeliveriesCallback = Box<dyn FnOnce(Vec<Result<Position, StoreError>>) + Send>;
+type DeliveriesCallback = Box<dyn FnOnce(Vec<Result<StoredDelivery, StoreError>>) + Send>;
 
 /// Examines a message by its position and the start of its frame. Runs on the writer's thread.
 pub(crate) type FrameTest = Box<dyn Fn(Position, &[u8]) -> bool + Send>;
@@ -102,6 +102,8 @@ pub(super) enum Request {
         message: NewMessage,
         reason: Option<SetAside>,
         route: Option<String>,
+        /// Whether a broker has delivered it, so that the store's quota does not apply.
+        is_delivery: bool,
         done: CompletionCallback<Enqueued>,
     },
     /// Removes the messages that pass a test, from whichever of the queues has them.

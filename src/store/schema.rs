@@ -53,8 +53,8 @@
 //!            0   u8   'o', an outgoing queue       -> the name of the last route with this fixed destination
 //!            1   …    its name in lower case          (only format 3 wrote these)
 //!
-//!            0   u8   'w', a broker's queue        -> u16 the prefetch that its route has raised
-//!            1   …    connector, a zero byte, queue
+//!            0   u8   'w', a broker's queue        -> u16 the prefetch that its route had raised
+//!            1   …    connector, a zero byte, queue   (no longer written or read)
 //!
 //!            0   u8   't', a broker's queue        -> JSON: how often its route has returned messages, and why
 //!            1   …    as for 'w'

@@ -281,7 +281,24 @@ impl Store {
         route: Option<String>,
     ) -> impl Future<Output = Result<Enqueued, StoreError>> + Send + use<> {
         let (done, outcome) = answer();
-        self.writer.shared.push(Request::Restore { message, reason, route, done });
+        self.writer.shared.push(Request::Restore { message, reason, route, is_delivery: false, done });
+        outcome
+    }
+
+    /// Stores the copy of a delivery that the bridge rejects, also beyond the store's quota.
+    pub(crate) fn keep_rejected(
+        &self,
+        message: NewMessage,
+        reason: SetAside,
+    ) -> impl Future<Output = Result<Enqueued, StoreError>> + Send + use<> {
+        let (done, outcome) = answer();
+        self.writer.shared.push(Request::Restore {
+            message,
+            reason: Some(reason),
+            route: None,
+            is_delivery: true,
+            done,
+        });
         outcome
     }
 }

@@ -386,6 +386,7 @@ impl Writer<'_> {
             self.writer_state.reservations.saved();
             self.writer_state.ordinals.changed = false;
             self.writer_state.lives.changed = false;
+            self.writer_state.quota.on_commit(&self.writer_state.ledger);
             self.to_wake.extend(self.writer_state.ledger.publish(&self.shared.queues));
             self.names.update(&shared.place, &self.writer_state.ledger);
         }

@@ -86,7 +86,7 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
         "if a queue is full, correct and replay the messages that mqbridge queue failed lists, or raise [store] \
          dead_letter_quota, or from.quota for a sub-queue; if the disk of state_dir is full, free space on it"),
     ("declare_failed", Loss::Nothing, IN_SENTENCE),
-    ("deliveries_returned", Loss::Nothing, "nothing is lost; if this recurs, raise to.quota or lower from.prefetch"),
+    ("deliveries_returned", Loss::Nothing, "nothing is lost; if this recurs, free space on the disk of state_dir or lower from.prefetch"),
     ("delivery_records_damaged", Loss::Nothing,
         "check the disk of state_dir, run mqbridge store verify, and look for duplicates on Windows"),
     ("delivery_records_not_written", Loss::Nothing, CHECK_DISK),

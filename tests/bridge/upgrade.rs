@@ -265,12 +265,11 @@ async fn redeliveries_are_recognised_and_keep_their_ids_and_sequence_numbers() {
             assert_eq!(place(again), place(before));
         }
         running.wait_for_depth(LEDGER, 4).await;
-        until("only the first is settled", || setup.system.unsettled("ledger") == 4).await;
+        until("only the new one is open", || setup.system.unsettled("ledger") == 1).await;
         let routes = running.report().return_routes;
         assert_eq!(routes.iter().find(|route| route.name == "ledger").unwrap().duplicates, 4);
 
         acknowledge(win02, setup, &running, &before[3], MessageClass::ORDER_ACK).await;
-        until("only the new one is open", || setup.system.unsettled("ledger") == 1).await;
         let is_new = |message: &UserMessage| message.properties.body == "entry 5";
         let new = eventually("the new one", || win02.inbox.messages().into_iter().find(is_new)).await;
         assert!(before.iter().all(|old| old.id() != new.id()), "{}", new.id());

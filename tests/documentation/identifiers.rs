@@ -11,6 +11,8 @@ use crate::sources;
 
 /// Names of other systems that the documents mention.
 const FOREIGN: [&str; 2] = ["consumer_max_per_channel", "consumer_timeout"];
+/// Names of earlier versions, for which the changelog has an upgrade step.
+const REMOVED: [&str; 1] = ["prefetch_changed"];
 
 #[test]
 fn keys_of_the_configuration_that_are_named_exist() {
@@ -66,7 +68,8 @@ fn words_with_an_underscore_occur_in_the_code() {
                 continue;
             }
             found += 1;
-            if !FOREIGN.contains(&word.as_str()) && !occurs_in_code(&word) {
+            let is_history = page.name() == "CHANGELOG.md" && REMOVED.contains(&word.as_str());
+            if !is_history && !FOREIGN.contains(&word.as_str()) && !occurs_in_code(&word) {
                 wrong.push(format!("{}:{line}: {word}", page.name()));
             }
         }

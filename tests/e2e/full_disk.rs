@@ -139,7 +139,7 @@ fn a_safe_route_goes_on_with_a_full_disk_while_the_broker_confirms() {
     bridge.kill();
 }
 
-fn port_of(uri: &str) -> u16 {
+pub(crate) fn port_of(uri: &str) -> u16 {
     uri.rsplit_once(':').and_then(|(_, rest)| rest.split('/').next()?.parse().ok()).unwrap()
 }
 

@@ -48,6 +48,7 @@ mod shared_ledger;
 mod signatures;
 mod simulated_sender;
 mod stalled_peers;
+mod stopping;
 mod swarm;
 mod tapping;
 mod text_readers;

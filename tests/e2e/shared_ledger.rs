@@ -59,7 +59,7 @@ fn one_line_makes_a_route_shared() {
         let json: Value = serde_json::from_str(&check(&short, &[command, &["--json"]].concat()).1).unwrap();
         assert_eq!(
             json["promises"]["it"]["reordering"],
-            serde_json::json!(["other-consumer", "delayed-retry", "quota-full", "route-changed"])
+            serde_json::json!(["other-consumer", "delayed-retry", "route-changed"])
         );
     }
 

@@ -46,7 +46,6 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("accept_failed", "tests/e2e/bad_input.rs"),
     ("sessions_limited", "tests/e2e/bad_input.rs"),
     ("bodies_slowed", "tests/security/admission/padding_oracle.rs"),
-    ("prefetch_changed", "tests/e2e/prefetch.rs"),
     ("key_cache_too_small", "tests/security/admission/key_cache.rs"),
     ("key_cache_miss", "tests/e2e/security_advice.rs"),
     ("key_cache_summary", "tests/e2e/security_advice.rs"),

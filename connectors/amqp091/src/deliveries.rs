@@ -1,13 +1,14 @@
 //! Tracks and settles the deliveries of one channel.
 
 pub(crate) mod barrier;
+pub(crate) mod window;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use connector_api::{Disposition, Receipt};
 use futures_util::FutureExt;
-use lapin::options::{BasicAckOptions, BasicNackOptions, BasicRejectOptions};
+use lapin::options::{BasicAckOptions, BasicCancelOptions, BasicNackOptions, BasicRejectOptions};
 use lapin::types::ShortString;
 use lapin::{Channel, Consumer};
 use tokio::sync::{Notify, OnceCell};
@@ -43,6 +44,8 @@ pub(crate) struct ChannelDeliveries {
     moved: Notify,
     /// Wakes the task that sends acknowledgments.
     accepted: Arc<Notify>,
+    /// Notified when a cancelled consumer has handed out its last delivery.
+    handed_out: Notify,
     barrier: OnceCell<Option<Consumer>>,
 }
 
@@ -52,13 +55,15 @@ struct SettlementState {
     open: usize,
     /// Tags waiting to be requeued.
     put_back: Vec<u64>,
-    /// Set when the consumer is cancelled; from then on each delivery is requeued immediately.
+    is_cancelled: bool,
+    /// Set when the next inlet needs the messages; from then on each delivery is requeued immediately.
     is_left: bool,
     /// Tags that a `multiple` acknowledgment must not cover.
     held: BTreeSet<u64>,
     last_tag: u64,
     /// Tags that are accepted but not yet acknowledged to the broker.
     accepted: Vec<u64>,
+    /// The settlement frames that the queue may not have applied yet.
     frames_sent: u64,
     /// The number of deliveries that the sent frames have settled.
     settled: u64,
@@ -97,6 +102,7 @@ impl ChannelDeliveries {
             state: Mutex::default(),
             moved: Notify::new(),
             accepted: Arc::default(),
+            handed_out: Notify::new(),
             barrier: OnceCell::new(),
         });
         tokio::spawn(send_acks(Arc::downgrade(&this), Arc::clone(&this.accepted)));
@@ -135,6 +141,24 @@ impl ChannelDeliveries {
         }
     }
 
+    /// Cancels the consumer, and waits for [`Self::on_handed_out`].
+    pub(crate) async fn cancel(&self, tag: ShortString) -> lapin::Result<()> {
+        self.state().is_cancelled = true;
+        self.channel.basic_cancel(tag, BasicCancelOptions::default()).await?;
+        // The queue has applied the earlier settlements before it answers.
+        self.state().frames_sent = 0;
+        self.handed_out.notified().await;
+        Ok(())
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.state().is_cancelled
+    }
+
+    pub(crate) fn on_handed_out(&self) {
+        self.handed_out.notify_one();
+    }
+
     /// Requeues the marked deliveries, and from now on requeues each further one immediately.
     pub(crate) fn leave(&self) {
         self.state().is_left = true;
@@ -162,7 +186,7 @@ impl ChannelDeliveries {
         if self.state().frames_sent <= barrier::SOFT_LIMIT {
             return;
         }
-        if self.state().is_left {
+        if self.is_cancelled() || self.state().is_left {
             // The consumer is cancelled, so there is nothing to observe.
             sleep(barrier::TIMEOUT).await;
         } else {

@@ -15,8 +15,6 @@ use crate::passive::{inspect, look};
 
 /// A consumer that is counted this often is not one whose channel has just closed.
 const CONSUMER_POLLS: u32 = 20;
-/// A consumer that disappears may only be restarting, so it must stay away this many times as long as it was counted.
-const ABSENCE_FACTOR: u32 = 4;
 const CONSUMER_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Returns a description of each missing exchange or queue, or an error if the connection fails.
@@ -101,30 +99,6 @@ pub(crate) async fn wait_for_closed_consumers(channel: &Channel, queue: &ShortSt
         tokio::time::sleep(CONSUMER_POLL_INTERVAL).await;
     }
     Ok(true)
-}
-
-/// Returns the number of messages if the queue has no consumer. A quorum queue does not count consumers that stand by,
-/// and still counts one whose channel has just closed, so this asks several times.
-pub(crate) async fn unconsumed(link: &BrokerConnection, queue: &str) -> Result<Option<u32>, OpenError> {
-    let Ok(queue) = ShortString::try_new(queue) else { return Ok(None) };
-    let _request = link.backlog().request();
-    let (channel, _place) = link.channel().await?;
-    let (mut present, mut absent) = (0, 0);
-    while present < CONSUMER_POLLS {
-        match inspect(&channel, &queue).await {
-            Ok(queue) if queue.consumer_count() == 0 && absent >= present * ABSENCE_FACTOR => {
-                return Ok(Some(queue.message_count()));
-            }
-            Ok(queue) if queue.consumer_count() == 0 => absent += 1,
-            Ok(_) if absent == 0 => present += 1,
-            Ok(_) => break,
-            // The inlet reports a queue that is missing.
-            Err(error) if error.is_amqp_soft_error() => break,
-            Err(error) => return Err(error.into()),
-        }
-        tokio::time::sleep(CONSUMER_POLL_INTERVAL).await;
-    }
-    Ok(None)
 }
 
 /// Returns a description of each queue that is a stream, or an error if the connection fails.

@@ -21,13 +21,15 @@ use crate::channels::ChannelPermit;
 use crate::closing_inlets::ClosingInlets;
 use crate::connection::{BrokerConnection, loss};
 use crate::decode::incoming;
-use crate::deliveries::{ChannelDeliveries, ConsumedQueue};
+use crate::deliveries::{ChannelDeliveries, ConsumedQueue, window};
 use crate::error::{CONNECTION_LOST, OpenError, closed_channel, fault_of};
 use crate::route_failures::RouteFailures;
 use crate::{entity_checks, large_properties, passive, reported};
 
 /// How long to wait for the supervisor's periodic check to report why a connection was lost.
 const LOSS_LIMIT: Duration = Duration::from_secs(3);
+/// Without a consumer, lapin does not report that the broker has closed the channel.
+const CHANNEL_CHECK: Duration = Duration::from_millis(250);
 
 /// Starts consuming. Problems with the queue are reported through the returned inlet; an `Err` means that the caller
 /// should retry. Not cancel safe: see [`opening`](crate::opening).
@@ -51,6 +53,7 @@ pub(crate) async fn inlet(
         reporter,
         steady: Box::pin(sleep(reconnect::STEADY)),
         took: false,
+        has_opened: subscribed.is_ok(),
         state: InletState::Opening,
     };
     match subscribed {
@@ -168,6 +171,7 @@ struct AmqpInlet {
     steady: Pin<Box<Sleep>>,
     /// Whether a delivery was received, which also resets the backoff.
     took: bool,
+    has_opened: bool,
     state: InletState,
 }
 
@@ -220,17 +224,25 @@ impl Inlet for AmqpInlet {
         .boxed()
     }
 
+    fn has_opened(&self) -> bool {
+        self.has_opened
+    }
+
+    fn pause(&self) -> Option<BoxFuture<'static, ()>> {
+        Some(self.request(|deliveries| async move { window::wait(&deliveries).await }))
+    }
+
+    fn cancel(&self) -> BoxFuture<'static, ()> {
+        let tag = consumer_tag(&self.route);
+        self.request(|deliveries| async move { deliveries.cancel(tag).await })
+    }
+
     fn round_trip(&self) -> Option<BoxFuture<'static, ()>> {
-        let InletState::Open(subscription) = &self.state else { return Some(std::future::pending().boxed()) };
-        let deliveries = Arc::clone(&subscription.deliveries);
-        let answer = async move {
+        Some(self.request(|deliveries| async move {
             deliveries.flush();
-            // Changes nothing, and needs no permission. `receive` reports why it has failed.
-            if deliveries.channel.basic_qos(deliveries.source.prefetch, BasicQosOptions::default()).await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        };
-        Some(answer.boxed())
+            // Changes nothing, and needs no permission.
+            deliveries.channel.basic_qos(deliveries.source.prefetch, BasicQosOptions::default()).await
+        }))
     }
 
     fn append(&self, stream: &str, entry: Bytes) {
@@ -271,6 +283,21 @@ impl Inlet for AmqpInlet {
 }
 
 impl AmqpInlet {
+    /// Returns a future that resolves only if the request succeeds. `receive` reports why it has failed.
+    fn request<F>(&self, request: impl FnOnce(Arc<ChannelDeliveries>) -> F) -> BoxFuture<'static, ()>
+    where
+        F: Future<Output = lapin::Result<()>> + Send + 'static,
+    {
+        let InletState::Open(subscription) = &self.state else { return std::future::pending().boxed() };
+        let answer = request(Arc::clone(&subscription.deliveries));
+        async move {
+            if answer.await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+        .boxed()
+    }
+
     /// Records and logs a failure of the queue or its consumer while the connection is up.
     fn fail(&mut self, fault: Fault) -> InletError {
         if self.steady.as_mut().now_or_never().is_some() {
@@ -337,6 +364,13 @@ impl Subscription {
                 Some(Ok(delivery)) => return Ok(delivery),
                 Some(Err(error)) if error.is_amqp_soft_error() => {
                     return Err(SubscriptionEnd::Channel(fault_of(&error)));
+                }
+                None if self.deliveries.is_cancelled() => {
+                    if !is_open {
+                        return Err(SubscriptionEnd::Connection(None));
+                    }
+                    self.deliveries.on_handed_out();
+                    sleep(CHANNEL_CHECK).await;
                 }
                 None if is_open => return Err(SubscriptionEnd::Cancelled),
                 Some(Err(_)) | None => {

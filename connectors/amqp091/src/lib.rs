@@ -276,15 +276,6 @@ impl Connector for Amqp091Connector {
         .boxed()
     }
 
-    fn unconsumed<'a>(&'a self, route: &'a str, queue: &'a str) -> BoxFuture<'a, Option<u32>> {
-        self.consuming.start();
-        let count = move |link: Arc<BrokerConnection>, _| async move {
-            self.declarations.declare(route, &link).await?;
-            entity_checks::unconsumed(&link, queue).await
-        };
-        self.departures.finish(queue).then(move |()| self.consuming.open(route, count)).boxed()
-    }
-
     fn queue_counts<'a>(&'a self, route: &'a str, queue: &'a str) -> BoxFuture<'a, Option<QueueCounts>> {
         self.consuming.start();
         let count = move |link: Arc<BrokerConnection>, _| async move { entity_checks::poll_counts(&link, queue).await };

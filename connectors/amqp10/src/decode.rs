@@ -14,6 +14,8 @@ use crate::writer::{COEFFICIENT_BITS, EXPONENT_BIAS};
 /// The message type for a body that is left AMQP-encoded. RabbitMQ uses the same value when it converts to 0-9-1.
 const ENCODED: &str = "amqp-1.0";
 const DELIVERY_COUNT: &str = "x-delivery-count";
+/// RabbitMQ's form of `x-death`, by which the bridge recognises a message that it has rejected.
+const DEATHS: &str = "x-opt-deaths";
 
 /// Decodes a message. Returns `None` if it is malformed or has more than [`MAX_VALUES`] headers.
 pub(crate) fn incoming(payload: &Bytes, source: &str, form: MessageForm) -> Option<IncomingMessage> {
@@ -141,6 +143,7 @@ fn annotations<'a>(
             ("x-exchange", Some(text)) => text.clone_into(&mut message.address.exchange),
             ("x-routing-key", Some(text)) => text.clone_into(&mut message.address.routing_key),
             ("x-basic-type", Some(text)) => message.kind = Some(text.to_owned()),
+            (DEATHS, _) => headers.push((name, item)),
             _ if name.starts_with("x-opt-") || name.starts_with("x-basic-") => {}
             _ => headers.push((name, item)),
         }

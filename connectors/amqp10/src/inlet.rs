@@ -28,6 +28,7 @@ type DoneSender = oneshot::Sender<()>;
 /// State that an inlet shares with its task.
 #[derive(Default)]
 struct InletShared {
+    /// Set once the link is attached.
     dialect: OnceLock<&'static Dialect>,
     /// Encoded size of the messages that wait for `receive`.
     buffered: AtomicUsize,
@@ -39,6 +40,8 @@ enum InletCommand {
     Settle(u64, Disposition, Option<String>),
     /// The bridge is waiting for the delivery with this number.
     Want(u64),
+    /// Whether to give the broker no further credit.
+    SetPaused(bool),
     /// The inlet was closed after handing over this many deliveries.
     Leave(u64, Option<DoneSender>),
     /// Another inlet for the same address is about to open.
@@ -122,6 +125,19 @@ impl Inlet for InletHandle {
         })
     }
 
+    fn has_opened(&self) -> bool {
+        self.shared.dialect.get().is_some()
+    }
+
+    fn pause(&self) -> Option<BoxFuture<'static, ()>> {
+        tell(&self.commands, InletCommand::SetPaused(true));
+        None
+    }
+
+    fn resume(&self) {
+        tell(&self.commands, InletCommand::SetPaused(false));
+    }
+
     /// Only RabbitMQ marks redeliveries reliably: after a restart, Artemis and ActiveMQ redeliver with `delivery-count`
     /// 0. RabbitMQ also clears `first-acquirer` on every dead-lettered message, whose redelivery can then look like its
     /// first delivery.
@@ -150,6 +166,7 @@ struct DeliveryTracker {
     /// The unsettled deliveries that are to be requeued.
     returning: BTreeSet<u64>,
     wanted: Option<u64>,
+    is_paused: bool,
     /// The number of deliveries handed over, set when the inlet is closed.
     left_at: Option<u64>,
     has_successor: bool,
@@ -256,6 +273,7 @@ impl InletTask {
                 None => {}
             },
             InletCommand::Want(number) => book.wanted = Some(number),
+            InletCommand::SetPaused(is_paused) => book.is_paused = is_paused,
             InletCommand::Leave(handed, done) => {
                 book.left_at = Some(handed);
                 book.returning.extend(handed..book.arrived);
@@ -311,7 +329,7 @@ impl InletTask {
         if self.book.wanted == Some(self.book.arrived) {
             self.put_back(receiver)?;
         }
-        if !self.book.returning.is_empty() {
+        if self.book.is_paused || !self.book.returning.is_empty() {
             return Ok(());
         }
         receiver.grant(self.book.unsettled.len() as u32)

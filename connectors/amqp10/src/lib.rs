@@ -43,8 +43,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{
-    BrokerEntity, Connector, CredentialSource, Fault, Inlet, InletOptions, Outlet, OutletOptions, Reporter,
-    SharedCredentials, Status,
+    BrokerEntity, Connector, CredentialSource, Fault, Inlet, InletOptions, Outlet, OutletOptions, QueueCounts,
+    Reporter, SharedCredentials, Status,
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -174,6 +174,11 @@ impl Connector for Amqp10Connector {
             Self::turn(&self.consuming, status, &options.route).await;
             self.inlets.open(Arc::clone(&self.consuming), options)
         })
+    }
+
+    /// The protocol has no counts, so this only waits for the broker.
+    fn queue_counts<'a>(&'a self, route: &'a str, _: &'a str) -> BoxFuture<'a, Option<QueueCounts>> {
+        Self::turn(&self.consuming, self.inlet_status(), route).map(|()| None).boxed()
     }
 
     fn probe(&self, limit: Duration) -> BoxFuture<'_, Result<(), String>> {

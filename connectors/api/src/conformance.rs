@@ -132,6 +132,7 @@ macro_rules! with_conformance_checks {
             brings_in_every_property_unchanged
             forgets_what_was_accepted
             keeps_within_the_prefetch
+            pauses_without_returning_a_message
             delivers_again_what_was_put_back
             leaves_what_it_had_to_the_next_inlet
             sends_refused_ones_to_the_dead_letters

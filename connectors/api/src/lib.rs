@@ -121,13 +121,6 @@ pub trait Connector: Send + Sync + fmt::Debug {
     /// A missing queue is not reported here, but by the first [`receive`](Inlet::receive).
     fn inlet(&self, options: InletOptions) -> BoxFuture<'_, Box<dyn Inlet>>;
 
-    /// Returns the number of messages in a queue that has no consumer. Returns `None`, the default, if it has one or if
-    /// that is unknown. Waits like [`inlet`](Self::inlet). Cancel safe.
-    fn unconsumed<'a>(&'a self, route: &'a str, queue: &'a str) -> BoxFuture<'a, Option<u32>> {
-        let _ = (route, queue);
-        Box::pin(std::future::ready(None))
-    }
-
     /// Counts the ready messages and the consumers of a queue, without consuming from it. Returns `None`, the default, if
     /// the broker does not tell. Waits like [`inlet`](Self::inlet). Cancel safe.
     fn queue_counts<'a>(&'a self, route: &'a str, queue: &'a str) -> BoxFuture<'a, Option<QueueCounts>> {
@@ -295,6 +288,26 @@ pub trait Inlet: Send {
     /// After the inlet is dropped, its unsettled deliveries can still be settled, and its prefetched messages return to
     /// the queue.
     fn receive(&mut self) -> BoxFuture<'_, Result<Delivery, InletError>>;
+
+    /// Returns whether the broker has accepted the consumer. Until then it has delivered nothing, so nothing can go back.
+    fn has_opened(&self) -> bool;
+
+    /// Begins to stop the deliveries without returning any. The caller goes on receiving those that are on their way.
+    ///
+    /// A connector that can withhold credit does so until [`resume`](Self::resume), and returns `None`. With any other,
+    /// each settlement brings a further delivery. It returns a future that resolves once the broker has no more to send.
+    /// The caller must then settle nothing until it has either resumed, or awaited both that future and
+    /// [`cancel`](Self::cancel). Neither resolves if the inlet fails.
+    fn pause(&self) -> Option<BoxFuture<'static, ()>>;
+
+    /// Ends a pause that has not led to `cancel`.
+    fn resume(&self) {}
+
+    /// Ends the consumer, and resolves when `receive` has returned its last delivery. Open deliveries can still be settled,
+    /// but another consumer of the queue can overtake them. Only for an inlet whose `pause` returns a future.
+    fn cancel(&self) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
+    }
 
     /// Returns whether every redelivery has [`IncomingMessage::redelivered`] set. If not, any delivery may be a duplicate.
     ///

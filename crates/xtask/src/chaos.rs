@@ -141,22 +141,14 @@ fn on_single_nodes(options: &Options) -> Result<Steps, TaskError> {
             steps.push((format!("large backlogs on the {} RabbitMQ", release.word()), backlogs));
         }
     }
-    let mut programs = Vec::new();
     for commit in released::WITH_LEDGER.into_iter().filter(|_| options.runs.is_none() && options.includes(TO_MSMQ)) {
         if released::is_in_history(commit) {
             let mut upgrade = options.tests("swarm::takeovers::a_rolling_upgrade", 1);
-            let program = released::build(commit)?;
-            upgrade.env("MQBRIDGE_CHAOS_UPGRADE_FROM", &program);
-            programs.push(program);
+            upgrade.env("MQBRIDGE_CHAOS_UPGRADE_FROM", released::build(commit)?);
             steps.push((format!("new bridges and those of {commit} with one ledger"), upgrade));
         } else {
             println!("skipped: the rolling upgrade: this clone lacks the released commit");
         }
-    }
-    if let [_, _, version_5, version_6, ..] = &programs[..] {
-        let mut mixed = options.tests("swarm::shared_prefetch::a_window_of_version", 1);
-        mixed.env("MQBRIDGE_CHAOS_VERSION_5", version_5).env("MQBRIDGE_CHAOS_VERSION_6", version_6);
-        steps.push(("three versions with one ledger and a raised prefetch".to_owned(), mixed));
     }
     Ok(steps)
 }

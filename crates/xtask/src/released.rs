@@ -8,8 +8,8 @@ use crate::command::{TaskError, binary, cargo_command, file_error, run, succeeds
 
 /// The last version without a shared ledger.
 pub(crate) const BEFORE_LEDGER: &str = "7886306";
-/// The versions with a shared ledger: 0.3.0 to 0.6.0.
-pub(crate) const WITH_LEDGER: [&str; 4] = ["68b66f84", "d04e1072", "ba1a7b76", "956a9d11"];
+/// The versions with a shared ledger: 0.3.0 to 0.7.0.
+pub(crate) const WITH_LEDGER: [&str; 5] = ["68b66f84", "d04e1072", "ba1a7b76", "956a9d11", "bd0db450"];
 
 pub(crate) fn is_in_history(commit: &str) -> bool {
     succeeds(Command::new("git").args(["cat-file", "-e", &format!("{commit}^{{commit}}")]))

@@ -75,11 +75,6 @@ impl ReturnEntry {
         self.config.settle_after(&self.options)
     }
 
-    /// Returns whether the prefetch may exceed `from.prefetch`. A route with a ledger only inherits such a value.
-    pub(crate) const fn adapts_prefetch(&self) -> bool {
-        self.options.adapts_prefetch
-    }
-
     /// `from.ledger`.
     pub(crate) fn ledger(&self) -> Option<&str> {
         self.options.ledger.as_deref()

@@ -9,6 +9,7 @@ mod persistent;
 mod stream;
 mod windows;
 
+use std::ops::Range;
 use std::time::Duration;
 
 use connector_api::{Address, IncomingMessage};
@@ -31,8 +32,6 @@ const MESSAGES: u32 = 120;
 const QUEUES: usize = 2;
 const STEP: Duration = Duration::from_millis(50);
 const STEPS_WITH_FAULTS: u32 = 900;
-/// The prefetch of an idle route that adapts it.
-const BASE_PREFETCH: u16 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -72,7 +71,7 @@ enum Fault {
 enum Unsendable {
     /// There are no such deliveries.
     Absent,
-    /// It stores a copy and then rejects the delivery. Beyond this many copies, it counts a discard instead.
+    /// It stores a copy and then rejects the delivery. At this many copies it waits, until an operator takes them.
     KeptUpTo(usize),
     /// It only rejects the delivery, which the audit must notice.
     Rejected,
@@ -95,12 +94,12 @@ enum Duplicates {
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 struct Flaws {
-    /// A route takes a full window when it starts, and whenever one message fits.
+    /// A route consumes although its disk is full.
     overlooks_room: bool,
     forgets_history: bool,
     never_pauses: bool,
-    /// After a lack of space, a route sees no room until its outgoing queue is half empty.
-    wants_half_the_quota: bool,
+    /// At a full quota, a route cancels its consumer while deliveries are on their way.
+    cancels_at_once: bool,
 }
 
 /// What publishers put into `message-id`.
@@ -128,17 +127,18 @@ struct Scenario {
     has_shared_ledger: bool,
     /// Whether the queues lack a single active consumer. A late redelivery is then overtaken.
     has_competing_consumers: bool,
+    /// Whether a cancelled consumer counts until it has settled its deliveries, as on a quorum queue but not a classic one.
+    counts_cancelled_consumers: bool,
     loses_order_acks: bool,
     /// Whether Windows answers a message of an obsolete sequence with an order acknowledgment, as MS-MQQB says.
     answers_obsolete: bool,
     unsendable: Unsendable,
     /// Without one, the broker drops what is rejected.
     has_dead_letter_exchange: bool,
-    /// About how far a route without a ledger may raise [`BASE_PREFETCH`]. `None` if the route sets its prefetch.
-    raised_prefetch: Option<u16>,
-    /// Whether the ledger names that value from the start, as after a backlog of version 0.6.
-    inherits_prefetch: bool,
-    /// The prefetch of a route that does not adapt it.
+    /// Whether the route pauses by withholding credit, as over AMQP 1.0.
+    has_credit: bool,
+    /// Whether the messages name their destination, so that a route learns its outgoing queues only from them.
+    has_replies: bool,
     prefetch: u16,
     /// The most messages of the first size in one outgoing queue.
     quota: u64,
@@ -180,6 +180,8 @@ struct World {
     streams: [LedgerStream; QUEUES],
     windows: Windows,
     is_key_missing: bool,
+    /// The replies for a client that is gone. Each route has a further outgoing queue for them, which nothing sends.
+    for_gone_client: Range<u32>,
     /// How often an operator has reloaded the bridges.
     reloads: u32,
     audit: audit::Audit,
@@ -195,6 +197,7 @@ impl World {
             streams: Default::default(),
             windows: Windows::new(scenario.answers_obsolete, scenario.order_ack_delay),
             is_key_missing: false,
+            for_gone_client: 0..0,
             reloads: 0,
             audit: audit::Audit::default(),
         }
@@ -236,7 +239,7 @@ fn number(body: &[u8]) -> u32 {
 
 /// Returns the number of messages that were resent for another bridge.
 fn simulate(scenario: Scenario) -> usize {
-    let (routes, mut taken_over, mut prefetch_changes) = (bridge::routes(scenario), 0, 0);
+    let (routes, mut taken_over) = (bridge::routes(scenario), 0);
     for seed in test_support::seeds::range(SEEDS).chain(REGRESSIONS) {
         println!("seed {seed}: {scenario:?}");
         let mut world = World::new(scenario, StdRng::seed_from_u64(seed));
@@ -271,26 +274,9 @@ fn simulate(scenario: Scenario) -> usize {
         }
         audit::check_outcome(&world, &bridges, ids);
         world.streams.iter().for_each(LedgerStream::check_sequences);
-        if scenario.raised_prefetch.is_some() {
-            wait_for_base_prefetch(&mut world, &mut bridges);
-        }
         taken_over += world.audit.taken_over;
-        prefetch_changes += world.audit.prefetch_changes;
     }
-    assert_eq!(prefetch_changes > 0, scenario.raised_prefetch.is_some());
     taken_over
-}
-
-/// Routes with little traffic give up a raised prefetch, unless another bridge waits as a consumer.
-fn wait_for_base_prefetch(world: &mut World, bridges: &mut [Bridge]) {
-    for minute in 0..30 {
-        world.publish(MESSAGES + minute, Ids::Reused);
-        (0..120).for_each(|_| world.step(Duration::from_millis(500), bridges));
-        if (0..QUEUES).all(|queue| matches!(world.broker.prefetches(queue)[..], [BASE_PREFETCH] | [_, _, ..])) {
-            return;
-        }
-    }
-    panic!("the prefetch stays raised");
 }
 
 const ONE_BRIDGE: Scenario = Scenario {
@@ -304,12 +290,13 @@ const ONE_BRIDGE: Scenario = Scenario {
     duplicates: Duplicates::OnePerChannelWithoutId,
     has_shared_ledger: false,
     has_competing_consumers: false,
+    counts_cancelled_consumers: true,
     loses_order_acks: false,
     answers_obsolete: true,
     unsendable: Unsendable::Absent,
     has_dead_letter_exchange: true,
-    raised_prefetch: None,
-    inherits_prefetch: false,
+    has_credit: false,
+    has_replies: false,
     prefetch: 12,
     quota: 30,
     growth: 1,
@@ -318,7 +305,7 @@ const ONE_BRIDGE: Scenario = Scenario {
     link_speed: 0.6,
     has_priorities: false,
     takes_turns: false,
-    flaws: Flaws { overlooks_room: false, forgets_history: false, never_pauses: false, wants_half_the_quota: false },
+    flaws: Flaws { overlooks_room: false, forgets_history: false, never_pauses: false, cancels_at_once: false },
 };
 const REJECTING: Scenario = Scenario {
     faults: &[Fault::Crash, Fault::Restart, Fault::Reload, Fault::BrokerCut, Fault::WindowsOff, Fault::StoreFull],
@@ -348,6 +335,8 @@ const SHARED_LEDGER: Scenario = Scenario {
     ..ONE_BRIDGE
 };
 const NEVER_DUE: Option<Duration> = Some(Duration::from_mins(25));
+/// A "safe" route that takes over only what Windows has acknowledged.
+const PATIENT: Scenario = Scenario { settle_after: NEVER_DUE, quota: 1000, ..ONE_BRIDGE };
 
 #[test]
 fn one_bridge_delivers_transactional_messages_once_and_in_order() {
@@ -356,19 +345,16 @@ fn one_bridge_delivers_transactional_messages_once_and_in_order() {
 }
 
 #[test]
-fn a_prefetch_that_grows_causes_no_further_duplicates() {
-    use Fault::{Crash, PowerLoss, Severed, Stall, UnnoticedCut};
-    let growing = Scenario { raised_prefetch: Some(12), ..ONE_BRIDGE };
-    simulate(growing);
-    let faults = &[PowerLoss, UnnoticedCut, Stall, Severed, Crash];
-    simulate(Scenario { faults, duplicates: Duplicates::ReportedWithoutId, ..growing });
-}
-
-#[test]
-fn a_takeover_follows_a_prefetch_that_the_ledger_names() {
-    let growing = Scenario { raised_prefetch: Some(12), inherits_prefetch: true, takes_turns: true, ..SHARED_LEDGER };
-    for bridges in [3, 1] {
-        simulate(Scenario { bridges, ..growing });
+fn failures_at_a_full_quota_cause_no_further_duplicates() {
+    use Fault::{Crash, PowerLoss, Severed, Stall, UnnoticedCut, WindowsOff};
+    let faults = &[PowerLoss, UnnoticedCut, Stall, Severed, Crash, WindowsOff];
+    for has_credit in [false, true] {
+        let full = Scenario { quota: 3, has_credit, ..ONE_BRIDGE };
+        simulate(Scenario { duplicates: Duplicates::ReportedWithoutId, ..full });
+        simulate(Scenario { faults, duplicates: Duplicates::ReportedWithoutId, ..full });
+    }
+    for counts_cancelled_consumers in [true, false] {
+        simulate(Scenario { quota: 3, takes_turns: true, counts_cancelled_consumers, ..SHARED_LEDGER });
     }
 }
 
@@ -454,15 +440,15 @@ fn a_clock_jump_loses_nothing() {
 }
 
 #[test]
-fn a_lost_disk_loses_nothing_before_settle_after() {
+fn before_settle_after_a_lost_disk_loses_only_what_windows_has_acknowledged() {
     let faults = &[Fault::WindowsOff, Fault::BrokerCut, Fault::Restart, Fault::Reload, Fault::DiskLost, Fault::Restore];
-    simulate(Scenario { faults, settle_after: NEVER_DUE, duplicates: Duplicates::InDoubt, ..ONE_BRIDGE });
+    simulate(Scenario { faults, duplicates: Duplicates::InDoubt, ..PATIENT });
 }
 
 #[test]
 fn after_a_restore_nothing_is_stuck_and_no_new_message_is_dropped() {
     use Fault::{Crash, Restart, Restore, Snapshot, WindowsOff};
-    let restored = Scenario { settle_after: NEVER_DUE, duplicates: Duplicates::InDoubt, ..ONE_BRIDGE };
+    let restored = Scenario { duplicates: Duplicates::InDoubt, ..PATIENT };
     let faults = &[WindowsOff, Crash, Restart, Restore, Snapshot];
     simulate(Scenario { faults, ..restored });
     simulate(Scenario { faults: &[WindowsOff, Restart, Snapshot], ..restored });
@@ -474,7 +460,7 @@ fn after_a_restore_nothing_is_stuck_and_no_new_message_is_dropped() {
 #[test]
 fn two_bridges_hand_over_without_duplicates() {
     for settle_after in [NEVER_DUE, None] {
-        simulate(Scenario { bridges: 2, faults: &[Fault::Restart, Fault::Reload], settle_after, ..ONE_BRIDGE });
+        simulate(Scenario { bridges: 2, faults: &[Fault::Restart, Fault::Reload], settle_after, ..PATIENT });
     }
 }
 
@@ -502,8 +488,8 @@ fn a_rejected_delivery_is_kept_without_a_dead_letter_exchange() {
 }
 
 #[test]
-fn a_rejected_delivery_is_discarded_only_beyond_the_refused_quota() {
-    simulate(Scenario { unsendable: Unsendable::KeptUpTo(20), ..REJECTING });
+fn a_delivery_waits_in_the_broker_until_there_is_room_for_its_copy() {
+    simulate(Scenario { unsendable: Unsendable::KeptUpTo(10), ..REJECTING });
 }
 
 #[test]

@@ -2,22 +2,25 @@
 
 use redb::WriteTransaction;
 
-use super::Batch;
+use super::{Batch, QuotaMode, in_stream};
 use crate::store::engine_errors::DatabaseFailure;
-use crate::store::{DeliveryUpdate, Enqueued, NewDelivery, Position, StoreError, deliveries, schema};
+use crate::store::{
+    DeliveryUpdate, Enqueued, NewDelivery, NewMessage, Position, StoreError, StoredDelivery, deliveries, schema,
+};
 
 impl<'r> Batch<'_, 'r> {
     pub(super) fn store_delivery(
         &mut self,
         transaction: &WriteTransaction,
         NewDelivery { message, route, record, request, is_retry }: &'r NewDelivery,
-    ) -> Result<Result<Position, StoreError>, DatabaseFailure> {
+    ) -> Result<Result<StoredDelivery, StoreError>, DatabaseFailure> {
         if *is_retry
             && let Some((_, (_, position))) = deliveries::find(&transaction.open_table(schema::NOTES)?, record.number)?
         {
-            return Ok(Ok(position));
+            return Ok(Ok(self.stored(message, position)));
         }
-        let position = match self.store_in_stream(message, false, Some(route)) {
+        let stored = in_stream(message.stream.as_ref(), || self.store(message, QuotaMode::HighWater, Some(route)));
+        let position = match stored {
             Ok(Enqueued::Stored(position)) => position,
             Ok(other) => return Ok(Err(StoreError::Disk(format!("unexpected outcome for a delivery: {other:?}")))),
             Err(error) => return Ok(Err(error)),
@@ -25,7 +28,14 @@ impl<'r> Batch<'_, 'r> {
         self.new_deliveries.push((record, (message.queue, position)));
         self.notes.extend(request);
         self.keep_copy(message, position);
-        Ok(Ok(position))
+        Ok(Ok(self.stored(message, position)))
+    }
+
+    fn stored(&self, message: &NewMessage, position: Position) -> StoredDelivery {
+        let state = &*self.writer_state;
+        let used = state.ledger.bytes_with_another(message.queue, message.counts_too);
+        let is_full = state.quota.check_high_water(state.bytes_in_quota(), used, message.queue_quota).is_err();
+        StoredDelivery { position, is_full }
     }
 
     pub(super) fn update_deliveries(&mut self, update: &'r DeliveryUpdate) -> Result<(), DatabaseFailure> {

@@ -78,11 +78,12 @@ impl<'r> Batch<'_, 'r> {
     pub(super) fn restore(
         &mut self,
         message: &'r NewMessage,
+        room: QuotaMode,
         reason: Option<&SetAside>,
         route: Option<&str>,
     ) -> Result<Enqueued, StoreError> {
         let past = MessageHistory { may_be_repeated: true, reason, route };
-        in_stream(message.stream.as_ref(), || self.store_row(message, QuotaMode::WithinQuotas, past))
+        in_stream(message.stream.as_ref(), || self.store_row(message, room, past))
     }
 
     /// See [`Store::requeue_all`](crate::store::Store::requeue_all).

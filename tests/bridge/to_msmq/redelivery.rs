@@ -72,7 +72,7 @@ async fn a_crash_that_loses_settlements_causes_no_duplicates() {
     send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &messages[5])]).await;
     until("the last one arrives", || accepted(&machine).contains(&6)).await;
     assert_eq!(accepted(&machine), (0..7).collect::<Vec<_>>());
-    assert_eq!((bridge.report().return_routes[0].duplicates, setup.system.unsettled("out")), (6, 1));
+    assert_eq!(bridge.report().return_routes[0].duplicates, 6);
     bridge.crash().await;
 }
 

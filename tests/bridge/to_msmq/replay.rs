@@ -66,6 +66,6 @@ async fn the_messages_behind_one_that_is_moved_out_do_not_wait_for_it() {
     let names_no_predecessor =
         |message: &UserMessage| body(message) == "1" && header(message).previous_sequence_number == 0;
     until("the second one is sent again", || machine.inbox.messages().iter().any(names_no_predecessor)).await;
-    until("the moved one is settled", || setup.system.unsettled("out") == 1).await;
+    until("both are settled", || setup.system.unsettled("out") == 0).await;
     bridge.crash().await;
 }

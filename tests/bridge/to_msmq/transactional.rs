@@ -138,7 +138,8 @@ async fn unacknowledged_messages_are_resent_when_the_timer_expires() {
         let bodies: Vec<_> = messages[3 * round..].iter().map(body).collect();
         assert_eq!(bodies, ["0", "1", "2"]);
     }
-    assert_eq!(setup.system.unsettled("out"), 3, "deliveries wait for the order acknowledgment");
+    until("the session acknowledgment has settled them", || setup.system.unsettled("out") == 0).await;
+    assert_eq!(depths(&bridge), [3, 0, 0, 0], "the copies wait for the order acknowledgment");
     until("they are counted", || bridge.bridge.view().figures().outward.resent == 4 * 3).await;
     let last = machine.inbox.messages().pop().unwrap();
     send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &last)]).await;
@@ -465,14 +466,16 @@ async fn a_refused_message_waits_for_room_among_the_dead_letters_even_across_a_r
 async fn unread_messages_count_against_the_quota_of_their_destination() {
     let (machine, setup) = setup("unread", "", "dead_letter = true\nquota = \"1 MiB\"").await;
     let bridge = setup.start().await;
-    for number in 0..20 {
-        setup.system.put("out", incoming(&format!("{number:02}{}", "x".repeat(100_000))));
-    }
+    let put = |count| (0..count).for_each(|_| setup.system.put("out", incoming(&"x".repeat(100_000))));
+    put(10);
     let messages = machine.wait_for(10).await;
     send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &messages[9])]).await;
+    wait_for_depths(&bridge, [0, 10, 0, 0]).await;
+    put(1);
     until("the route is held", || bridge.report().return_routes[0].state == "failing").await;
+    put(8);
     advance(5).await;
-    assert!((10..=11).contains(&machine.inbox.messages().len()));
+    assert_eq!(setup.system.waiting("out"), 8);
     let acks: Vec<_> = messages.iter().map(|message| final_ack(machine.guid, &setup, message, POSITIVE)).collect();
     send_as(machine.guid, bridge.address, &acks).await;
     machine.wait_for(19).await;

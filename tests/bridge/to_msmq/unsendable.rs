@@ -74,14 +74,20 @@ async fn a_lost_rejection_leaves_one_copy_of_a_message_with_an_id_and_loses_none
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delivery_is_rejected_without_a_copy_only_if_the_quota_is_full() {
+async fn a_delivery_stays_in_the_broker_while_the_queue_for_its_copy_is_full() {
     let setup = Setup::new("[store]\nrefused_quota = '1 MiB'", &[("back", route("{reply_to}", "", ""))]);
     for _ in 0..3 {
         setup.system.put("out", incoming(&"x".repeat(400_000)));
     }
     let running = setup.start().await;
-    running.wait_for_balance("back", [3, 0, 0, 2, 1]).await;
+    let reason = || running.report().return_routes[0].reason.clone().unwrap_or_default();
+    until("the route reports it", || reason().contains("system$;unsendable is full")).await;
+    running.wait_for_balance("back", [2, 0, 0, 2, 0]).await;
+    assert_eq!(setup.system.unsettled("out") + setup.system.waiting("out"), 1);
+
+    running.purge(UNSENDABLE).await.unwrap();
     rejections(&setup.system, "out", 3).await;
+    running.wait_for_balance("back", [3, 0, 0, 1, 2]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

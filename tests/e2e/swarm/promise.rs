@@ -15,8 +15,6 @@ use super::rabbit::{MSMQ_ID_SPAN, has_msmq_id};
 
 /// The end of a range that also has all future messages.
 const OPEN: usize = usize::MAX;
-/// About what a message needs of a quota besides its body.
-const OVERHEAD: usize = 1024;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Promise {
@@ -27,7 +25,6 @@ pub(super) struct Promise {
     ongoing: Vec<(&'static str, usize)>,
     lasting_faults: usize,
     in_transit: Range<usize>,
-    bytes_in_transit: usize,
     /// Whether the route has been `"confirmed"` all the time.
     pub(super) is_always_confirmed: bool,
     has_changed_destination: bool,
@@ -121,9 +118,8 @@ impl Promise {
         self.events.extend(self.ongoing.drain(..).map(|(name, first)| (name, first..end)));
     }
 
-    pub(super) const fn on_send(&mut self, message: Message) {
+    pub(super) const fn on_send(&mut self) {
         self.in_transit.end += 1;
-        self.bytes_in_transit += message.size + OVERHEAD;
     }
 
     /// Nobody has work, so everybody has noticed what has happened.
@@ -137,7 +133,6 @@ impl Promise {
     pub(super) const fn on_rest(&mut self) {
         if self.lasting_faults == 0 {
             self.in_transit.start = self.in_transit.end;
-            self.bytes_in_transit = 0;
         }
     }
 
@@ -148,7 +143,6 @@ impl Promise {
         self.note("missing-id", route.workload.ids != Ids::Unique);
         self.note("no-single-active-consumer", !route.queue.has_single_active_consumer);
         self.note("late-redelivery", route.workload.has_priorities && !route.queue.is_quorum);
-        self.note("quota-full", self.bytes_in_transit > route.settings.quota());
     }
 
     pub(super) fn on_fault(&mut self, fault: Fault, route: &RouteCase) {

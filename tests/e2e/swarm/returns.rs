@@ -1,9 +1,9 @@
-//! A route takes only what it can finish or keep, so neither restarts nor a lack of space use up a delivery limit.
+//! A route takes only what it can finish or keep, so neither restarts nor a full quota or disk use up a delivery limit.
 
 use test_support::receiver::OrderAckMode;
 
-use super::case::{Action, Fault, Settings};
-use super::message::Kind;
+use super::case::{Action, Fault, Settings, Target};
+use super::message::{Kind, Lane, Machine};
 use super::preload::Disk;
 use super::scenario::{SAFE, case, check};
 use super::sharing::ROUTE_FILE;
@@ -31,29 +31,36 @@ fn restarts_on_a_full_disk_cost_no_message() {
     });
 }
 
+/// A route that stops at 2 MiB.
+const fn small(settings: Settings) -> Settings {
+    Settings { quota_mib: Some(2), window: Some(10), ..settings }
+}
+
 #[test]
-fn restarts_with_a_full_quota_cost_one_return() {
-    check(&case(1, Settings { quota_mib: Some(1), ..SAFE }, (0, 0), 2), |world| {
+fn restarts_with_a_full_quota_cost_no_return() {
+    check(&case(1, small(SAFE), (0, 0), 0), |world| {
         world.recover()?;
         let off = world.begin(Fault::WindowsOff);
-        world.send(0, vec![(300_000, Kind::Ordinary); 5]);
+        world.send(0, vec![(300_000, Kind::Ordinary); 30]);
         world.pass(75);
+        let waiting = world.ready();
+        assert!((13..=23).contains(&waiting), "{waiting}");
         for _ in 0..5 {
             world.act(Action::Stop);
             world.pass(3);
         }
-        assert_eq!(world.ready(), 2);
+        assert_eq!(world.ready(), waiting);
         world.end(off);
         Ok(())
     });
 }
 
-/// Lets unread messages fill a quota of 2 MiB, until the route has returned the others. Returns their number.
+/// Lets unread messages fill the quota, until the route has stopped. Returns how many are left in the broker.
 fn fill_quota(world: &mut World<'_>, messages: Vec<(usize, Kind)>) -> u32 {
     world.windows.state().keeps_messages = true;
     world.send(0, messages);
-    world.tick_until("it returns the rest", |world| !world.problems().is_empty() && world.ready() > 0);
-    world.pass(5);
+    world.tick_until("it stops", |world| !world.problems().is_empty());
+    world.pass(20);
     world.ready()
 }
 
@@ -67,13 +74,11 @@ fn assert_resumes(world: &mut World<'_>, arrivals: usize) {
 
 #[test]
 fn each_repair_of_a_full_quota_lets_the_route_resume() {
-    const MESSAGES: usize = 112;
+    const MESSAGES: usize = 125;
     for (settings, repair) in
         [(SAFE, "reload"), (SAFE, "restart"), (SAFE, "purge"), (Settings::SHARED, "reload"), (Settings::SHARED, "read")]
     {
-        check(&case(1, Settings { quota_mib: Some(2), ..settings }, (0, 0), 1), |world| {
-            // An earlier reload is no repair, and must cost no return.
-            world.command(0, &["reload"]).unwrap();
+        check(&case(1, small(settings), (0, 0), 0), |world| {
             assert!(fill_quota(world, vec![(20_000, Kind::Ordinary); MESSAGES]) >= 5);
             assert_eq!(world.only_problem()["cause"], "the outgoing queue is full");
             let route = world.hosts[0].read(ROUTE_FILE);
@@ -91,48 +96,35 @@ fn each_repair_of_a_full_quota_lets_the_route_resume() {
 }
 
 #[test]
-fn a_lack_of_space_ends_with_the_message_that_has_caused_it() {
-    for (settings, repair) in [(SAFE, "none"), (Settings::SHARED, "none"), (SAFE, "restart"), (SAFE, "reload")] {
-        check(&case(1, Settings { quota_mib: Some(2), ..settings }, (0, 0), 2), |world| {
-            assert_eq!(fill_quota(world, vec![(1_100_000, Kind::Ordinary); 2]), 1);
-            assert_eq!(world.only_problem()["cause"], "a message was larger than the room that the bridge has left");
-            if repair == "reload" {
-                // This uses up the attempt of a start.
-                world.restart(0);
-                world.pass(75);
-            }
-            if repair != "none" {
-                world.stop(0);
-            }
-            let other = world.start_other_program();
-            crate::harness::process::until("it is gone", || !world.routes[0].taken.lock().unwrap().is_empty());
-            world.stop_other_program(&other);
-            world.tick_until("the problem ends", |world| world.problems().is_empty());
-            world.send_small(3);
-            if repair != "none" {
-                world.start();
-            }
-            if repair == "reload" {
-                world.command(0, &["reload"]).unwrap();
-            }
-            assert_resumes(world, 1 + 3);
-            Ok(())
-        });
-    }
+fn any_room_below_the_quota_is_used() {
+    check(&case(1, small(SAFE), (0, 0), 0), |world| {
+        let mut waiting = fill_quota(world, vec![(20_000, Kind::Ordinary); 200]);
+        for _ in 0..3 {
+            world.command(0, &["queue", "purge", &format!("sent:{DESTINATION}"), "--limit", "12", "--yes"]).unwrap();
+            world.pass(30);
+            let before = std::mem::replace(&mut waiting, world.ready());
+            assert!((1..=22).contains(&(before - waiting)), "{before} and then {waiting}");
+        }
+        world.windows.state().keeps_messages = false;
+        world.windows.state().read_kept();
+        Ok(())
+    });
 }
 
 #[test]
-fn a_nearly_full_queue_costs_three_returns_and_is_not_called_full() {
-    check(&case(1, Settings { quota_mib: Some(2), ..SAFE }, (0, 0), 3), |world| {
-        let waiting = fill_quota(world, vec![(20_000, Kind::Ordinary); 130]);
-        for left in [waiting - 5, waiting - 10, waiting - 10] {
-            world.command(0, &["queue", "purge", &format!("sent:{DESTINATION}"), "--limit", "5", "--yes"]).unwrap();
-            world.pass(100);
-            assert_eq!(world.ready(), left);
-        }
-        assert_eq!(world.only_problem()["cause"], "the bridge may have room for only some of the waiting messages");
-        world.command(0, &["reload"]).unwrap();
-        assert_resumes(world, 130 + 15 - waiting as usize);
+fn replies_move_again_after_those_for_a_client_that_is_gone_are_purged() {
+    check(&case(1, small(Settings { target: Target::ReplyTo, delivery: "recoverable", ..SAFE }), (0, 0), 0), |world| {
+        let off = world.begin(Fault::SecondWindowsOff);
+        world.send_in(0, &[Lane { machine: Machine::Second, priority: None }], vec![(300_000, Kind::Ordinary); 8]);
+        world.pass(75);
+        world.send_replies(Machine::First, 100);
+        world.pass(10);
+        assert_eq!(world.ready(), 100);
+        let purged = world.command(0, &["queue", "purge", &format!("outgoing:{}", Machine::Second.queue(0)), "--yes"]);
+        assert!(purged.as_ref().is_ok_and(|output| output.starts_with("8 messages")), "{purged:?}");
+        world.restart(0);
+        assert_resumes(world, 100);
+        world.end(off);
         Ok(())
     });
 }
@@ -156,11 +148,11 @@ fn clean_restarts_that_return_nothing_cause_no_alert() {
 }
 
 /// The copies that await their final acknowledgment fill the quota. Most deliveries are still in transit when the route
-/// gives up.
+/// stops.
 #[test]
 fn a_slow_reader_behind_a_slow_link_costs_no_message() {
     const MESSAGES: usize = 130;
-    check(&case(1, Settings { quota_mib: Some(1), ..SAFE }, (0, 0), 4), |world| {
+    check(&case(1, Settings { quota_mib: Some(1), window: Some(40), ..SAFE }, (0, 0), 0), |world| {
         let route = world.hosts[0].read(ROUTE_FILE).replace("[from]\n", "[from]\nsettle_after = '1s'\n");
         world.hosts[0].write(ROUTE_FILE, &route);
         world.command(0, &["reload"]).unwrap();

@@ -1,4 +1,4 @@
-//! A shared route keeps its prefetch in a backlog, and gives up a larger one that version 0.6 has left in its ledger.
+//! A shared route keeps its prefetch in a backlog, also if version 0.6 has named a larger one in its ledger.
 
 use serde_json::json;
 use test_support::receiver::OrderAckMode;
@@ -12,7 +12,7 @@ use super::world::World;
 const PREFETCH: usize = 2048;
 
 impl World<'_> {
-    /// Lets Windows read two windows and acknowledge them late, after which version 0.6 has raised its prefetch.
+    /// Lets Windows read two windows and acknowledge them late.
     fn begin_backlog(&mut self) {
         self.windows.state().order_acks = OrderAckMode::Timer;
         self.windows.state().allowance = Some(2 * PREFETCH as u32);
@@ -44,10 +44,6 @@ impl World<'_> {
         for host in 0..self.hosts.len() {
             self.stop(host);
         }
-    }
-
-    fn last_prefetch(&self, host: usize) -> Option<u64> {
-        self.hosts[host].log().iter().rfind(|line| line["event"] == "prefetch_changed")?["to"].as_u64()
     }
 }
 
@@ -83,75 +79,32 @@ fn messages_that_grow_in_a_backlog_stay_in_their_queue() {
     });
 }
 
-/// `cargo xtask chaos` gives the first bridge version 0.6.0, and the third 0.5.0.
 #[test]
-fn a_window_of_version_0_6_is_taken_over_at_once_and_then_given_up() {
-    const MESSAGES: usize = 9000;
-    let versions = std::env::var_os("MQBRIDGE_CHAOS_VERSION_6").zip(std::env::var_os("MQBRIDGE_CHAOS_VERSION_5"));
-    check(&case(3, Settings::SHARED, (0, 0), 20), |world| {
+fn a_bridge_ignores_the_prefetch_that_its_ledger_names() {
+    check(&case(1, Settings::SHARED, (0, 0), 20), |world| {
         world.stop_all();
-        if let Some((raising, oldest)) = versions {
-            world.hosts[0].program = raising.into();
-            world.hosts[2].program = oldest.into();
-        } else {
-            world.name_prefetch(6000);
-        }
-        world.send_small(MESSAGES);
+        world.name_prefetch(6000);
+        world.send_small(4 * PREFETCH);
         world.begin_backlog();
-        // Each successor takes all that are in doubt. Otherwise the next crash would put a part behind the rest.
-        for (active, successor) in [(0, 1), (1, 0), (0, 1)] {
-            world.tick_until("it holds the rest", |world| world.ready() == 0);
-            world.kill(active);
-            world.tick_until("they are back", |world| world.ready() as usize >= MESSAGES - 2 * PREFETCH);
-            world.hosts[successor].start();
-        }
+        world.tick_until("it has taken them", |world| world.open_deliveries(2 * PREFETCH) >= PREFETCH);
+        assert_eq!(world.open_deliveries(2 * PREFETCH), PREFETCH);
         world.windows.state().allowance = None;
-        world.tick_until("all have arrived", |world| world.arrived() == MESSAGES);
-        let finished_at = world.skipped;
-        world.tick_until("it has its own prefetch", |world| world.last_prefetch(1) == Some(PREFETCH as u64));
-        // A killed bridge can count as active for 75 seconds.
-        assert!(world.skipped < finished_at + 120, "it has taken {} s", world.skipped - finished_at);
-
-        world.hosts[0].start();
-        world.hosts[2].start();
-        world.recover()?;
-        // Each version takes over, from a window that the ledger names as 2,048 again.
-        for standby in [2, 0, 1] {
-            let active = world.busy_host();
-            for idle in (0..3).filter(|host| ![active, standby].contains(host)) {
-                world.stop(idle);
-            }
-            let finished = world.arrived();
-            world.windows.state().order_acks = OrderAckMode::Withheld;
-            world.send_small(PREFETCH + 10);
-            world.tick_until("a window has arrived", |world| world.arrived() >= finished + PREFETCH);
-            assert_eq!(world.open_deliveries(finished), PREFETCH);
-            world.kill(active);
-            world.windows.state().order_acks = OrderAckMode::AtOnce;
-            if standby == active {
-                world.hosts[active].start();
-            }
-            world.recover()?;
-            for host in world.hosts.iter_mut().filter(|host| host.process.is_none()) {
-                host.start();
-            }
-        }
         Ok(())
     });
 }
 
 #[test]
-fn a_bridge_with_a_fixed_prefetch_takes_over_a_larger_window_in_parts() {
+fn a_bridge_takes_over_a_larger_window_in_parts() {
     check(&case(2, Settings::SHARED, (0, 0), 20), |world| {
         world.stop_all();
-        world.name_prefetch(600 + PREFETCH);
-        let route = world.hosts[1].read(ROUTE_FILE).replace("[to]", "prefetch = 2048\n[to]");
-        world.hosts[1].write(ROUTE_FILE, &route);
+        let route = world.hosts[0].read(ROUTE_FILE).replace("[to]", "prefetch = 3000\n[to]");
+        world.hosts[0].write(ROUTE_FILE, &route);
         world.hosts[0].start();
         let former = world.crash_with_messages_in_doubt(500 + PREFETCH);
         world.windows.state().order_acks = OrderAckMode::AtOnce;
         world.hosts[1].start();
         world.recover()?;
+        world.hosts[former].write(ROUTE_FILE, &route.replace("prefetch = 3000\n", ""));
         world.hosts[former].start();
         Ok(())
     });

@@ -200,7 +200,7 @@ impl<'a> World<'a> {
         for (size, kind) in messages {
             let kind = if size > case.settings.quota() { Kind::Oversized } else { kind };
             let message = Message::new(index, sent.len(), size, kind, lanes[sent.len() % lanes.len()]);
-            promise.on_send(message);
+            promise.on_send();
             sent.push(message);
         }
         match sender {

@@ -267,7 +267,7 @@ route replies: queue \"replies\" of rabbit to DIRECT=OS:win01\\private$\\Replies
   sends express or recoverable, as each message specifies, with 4d to reach its queue
   what can't be delivered is dropped
   not signed, not encrypted
-  holds at most 1 GiB for a destination; 256 deliveries open, settled after 1m at the latest
+  stops at 1 GiB for a destination; 256 deliveries open, settled after 1m at the latest
 "
     );
     config.routes[0].from.min_signature = Signature::V2;

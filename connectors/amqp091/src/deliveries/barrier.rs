@@ -46,7 +46,7 @@ pub(crate) async fn wait_for_replacements(deliveries: &ChannelDeliveries) {
     let _ = timeout(TIMEOUT, replaced).await;
 }
 
-async fn is_empty(deliveries: &ChannelDeliveries) -> lapin::Result<bool> {
+pub(super) async fn is_empty(deliveries: &ChannelDeliveries) -> lapin::Result<bool> {
     let queue = inspect(&deliveries.channel, &deliveries.source.queue).await?;
     // A quorum queue that is too busy to answer reports no messages and no consumers.
     Ok(queue.message_count() == 0 && queue.consumer_count() > 0)

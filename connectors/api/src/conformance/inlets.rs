@@ -89,6 +89,55 @@ pub async fn keeps_within_the_prefetch<R: TestBroker>(rig: &R) {
     assert_nothing_more(&mut *inlet).await;
 }
 
+/// Checks that a pause in a backlog ends the deliveries within the prefetch, and that the rest follows in order, as first
+/// deliveries.
+pub async fn pauses_without_returning_a_message<R: TestBroker>(rig: &R) {
+    let (connector, source) = (rig.connector(), rig.source().await);
+    send_numbered(&*connector, &source, 0..30).await;
+    let mut inlet = open_inlet(&*connector, &source, 10).await;
+    receive(&mut *inlet).await.accept();
+    let mut withheld = vec![receive(&mut *inlet).await];
+    assert!(inlet.has_opened());
+    let window = inlet.pause();
+    let must_cancel = window.is_some();
+    if let Some(window) = window {
+        withheld.extend(receive_during(&mut *inlet, window).await);
+        let cancelling = inlet.cancel();
+        withheld.extend(receive_during(&mut *inlet, cancelling).await);
+    }
+    let accept = |delivery: Delivery| {
+        assert!(!delivery.message.redelivered, "message {} has gone back", number(&delivery));
+        let number = number(&delivery);
+        delivery.accept();
+        number
+    };
+    let mut taken: Vec<_> = withheld.into_iter().map(accept).collect();
+    while let Ok(delivery) = timeout(QUIET_PERIOD, inlet.receive()).await {
+        taken.push(accept(delivery.expect("a paused inlet does not fail")));
+    }
+    assert!(taken.len() <= 10, "the pause has not stopped the deliveries");
+    if must_cancel {
+        timeout(TIMEOUT, inlet.close()).await.expect("the inlet closes in time");
+        inlet = open_inlet(&*connector, &source, 10).await;
+    } else {
+        inlet.resume();
+    }
+    while taken.len() < 29 {
+        taken.push(accept(receive(&mut *inlet).await));
+    }
+    assert_eq!(taken, (1..30).collect::<Vec<_>>());
+}
+
+async fn receive_during(inlet: &mut dyn Inlet, mut work: BoxFuture<'static, ()>) -> Vec<Delivery> {
+    let mut deliveries = Vec::new();
+    loop {
+        tokio::select! {
+            () = &mut work => return deliveries,
+            delivery = receive(inlet) => deliveries.push(delivery),
+        }
+    }
+}
+
 /// Checks that a requeued or dropped delivery is redelivered and marked as such.
 pub async fn delivers_again_what_was_put_back<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);

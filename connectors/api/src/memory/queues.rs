@@ -139,6 +139,7 @@ struct Consumer {
     open: BTreeMap<u64, IncomingMessage>,
     /// The number of unsettled deliveries whose accept was ignored.
     lost_accepts: usize,
+    is_paused: bool,
     /// The reason why the consumer ended; `None` while it is active.
     ended: Option<String>,
 }
@@ -201,7 +202,8 @@ impl Queues {
         self.next_consumer += 1;
         let prefetch = usize::from(options.prefetch.max(1));
         let queue = options.address.clone();
-        let consumer = Consumer { line, queue, prefetch, open: BTreeMap::new(), lost_accepts: 0, ended: None };
+        let consumer =
+            Consumer { line, queue, prefetch, open: BTreeMap::new(), lost_accepts: 0, is_paused: false, ended: None };
         self.consumers.insert(self.next_consumer, consumer);
         Ok(self.next_consumer)
     }
@@ -220,8 +222,8 @@ impl Queues {
             return Err(reason.clone());
         }
         let queue = self.by_name.get_mut(&found.queue);
-        let next =
-            queue.filter(|_| is_active && found.open.len() < found.prefetch).and_then(|queue| queue.ready.pop_first());
+        let has_credit = is_active && !found.is_paused && found.open.len() < found.prefetch;
+        let next = queue.filter(|_| has_credit).and_then(|queue| queue.ready.pop_first());
         Ok(next.map(|(place, mut message)| {
             found.open.insert(place, message.clone());
             message.redelivered &= !self.hides_redeliveries;
@@ -300,6 +302,19 @@ impl Inlet for MemoryInlet {
         .boxed()
     }
 
+    fn has_opened(&self) -> bool {
+        self.consumer.is_ok()
+    }
+
+    fn pause(&self) -> Option<BoxFuture<'static, ()>> {
+        self.set_paused(true);
+        None
+    }
+
+    fn resume(&self) {
+        self.set_paused(false);
+    }
+
     fn marks_redeliveries(&self) -> bool {
         !self.system.state().queues.hides_redeliveries
     }
@@ -323,6 +338,13 @@ impl Inlet for MemoryInlet {
 }
 
 impl MemoryInlet {
+    fn set_paused(&self, is_paused: bool) {
+        if let Ok(id) = self.consumer {
+            self.system.state().queues.consumers.entry(id).and_modify(|consumer| consumer.is_paused = is_paused);
+            self.system.wake_inlets();
+        }
+    }
+
     fn try_receive(&self) -> Result<Option<Delivery>, String> {
         let consumer = self.consumer.clone().map_err(|error| error.reason)?;
         if self.link.has_changed().is_err() || *self.link.borrow() != self.generation {

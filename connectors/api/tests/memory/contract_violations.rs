@@ -61,6 +61,8 @@ enum ContractViolation {
     AbandonsConsumers,
     /// Requeues unsettled deliveries only some time after closing.
     GivesBackLate,
+    /// Goes on delivering during a pause.
+    IgnoresPause,
     /// Reports every queue and exchange as existing.
     FindsEverything,
     /// Follows the contract.
@@ -110,6 +112,7 @@ caught! {
     an_accepted_drop: AcceptsRequeued by delivers_again_what_was_put_back;
     an_accepted_drop_of_an_inlet: AcceptsRequeued by leaves_nothing_behind_when_an_inlet_is_dropped;
     a_full_memory: IgnoresThePrefetch by keeps_within_the_prefetch;
+    an_ignored_pause: IgnoresPause by pauses_without_returning_a_message;
     a_late_return: GivesBackLate by leaves_what_it_had_to_the_next_inlet;
     a_hidden_repeat: HidesRepeats by delivers_again_what_was_put_back;
     a_silent_missing_queue: HidesErrors by tells_that_a_queue_is_missing;
@@ -342,6 +345,18 @@ struct FaultyInlet {
 }
 
 impl Inlet for FaultyInlet {
+    fn has_opened(&self) -> bool {
+        self.honest.has_opened()
+    }
+
+    fn pause(&self) -> Option<BoxFuture<'static, ()>> {
+        if matches!(self.crime, ContractViolation::IgnoresPause) { None } else { self.honest.pause() }
+    }
+
+    fn resume(&self) {
+        self.honest.resume();
+    }
+
     fn close(mut self: Box<Self>) -> BoxFuture<'static, ()> {
         if matches!(self.crime, ContractViolation::GivesBackLate) {
             let kept = self.honest.receive().now_or_never();

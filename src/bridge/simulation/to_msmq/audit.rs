@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Bridge, Duplicates, Fault, Ids, MESSAGES, QUEUES, Unsendable, World};
+use super::{Bridge, Duplicates, Fault, Ids, MESSAGES, QUEUES, World};
 use crate::bridge::simulation::balance::{Place, check_balance};
 
 #[derive(Default)]
@@ -10,13 +10,16 @@ pub(super) struct Audit {
     pub(super) published: Vec<u32>,
     /// Messages that the broker has deleted, because a bridge acknowledged or rejected them.
     pub(super) settled: [Vec<u32>; QUEUES],
-    /// Messages that a bridge has counted as discarded.
-    pub(super) discarded: [Vec<u32>; QUEUES],
+    /// Also the failed messages that an operator has taken from a bridge.
     pub(super) dead_letters: [Vec<u32>; QUEUES],
     /// Messages whose refusal a bridge has logged, without having a copy to keep.
     pub(super) refused_without_copy: [Vec<u32>; QUEUES],
     /// Messages that any bridge has passed to a session.
     pub(super) sent: [BTreeSet<u32>; QUEUES],
+    /// Transactional messages that have had a session acknowledgment, which Windows also gives for one that it refuses.
+    pub(super) received: [BTreeSet<u32>; QUEUES],
+    /// Those of them that a bridge had taken over when it lost its disk.
+    pub(super) lost_with_disk: [Vec<u32>; QUEUES],
     /// Messages that were sent but unsettled when their channel ended.
     pub(super) in_doubt: [BTreeSet<u32>; QUEUES],
     /// Messages that the broker has deleted by itself.
@@ -28,15 +31,14 @@ pub(super) struct Audit {
     pub(super) ended_channels: [usize; QUEUES],
     /// The number of messages that were resent for another bridge.
     pub(super) taken_over: usize,
-    pub(super) prefetch_changes: usize,
     /// The events of the promise that have happened while a message was in transit.
     pub(super) exposed: [BTreeSet<(u32, &'static str)>; QUEUES],
     /// Messages that have gone back behind others which had gone back before.
     pub(super) displaced: [BTreeSet<u32>; QUEUES],
     /// How many channels the consumer timeout has closed.
     pub(super) timeouts: usize,
-    pub(super) was_full: bool,
-    pub(super) most_returns: u32,
+    /// How many deliveries have gone back.
+    pub(super) returns: usize,
 }
 
 impl Audit {
@@ -56,7 +58,7 @@ pub(super) fn check_accounts(world: &World, bridges: &[Bridge]) {
     for queue in 0..QUEUES {
         let may_be_forgotten = |body: &&u32| forgets || audit.excuses(&bridges[0], queue, **body, "loss_of_kept");
         let discarded =
-            audit.discarded[queue].iter().chain(audit.refused_without_copy[queue].iter().filter(may_be_forgotten));
+            audit.refused_without_copy[queue].iter().filter(may_be_forgotten).chain(&audit.lost_with_disk[queue]);
         let disks = || bridges.iter().map(|bridge| &bridge.disk);
         let kept = disks().flat_map(|disk| disk.kept(queue)).chain(audit.dead_letters[queue].iter().copied());
         let found = (world.windows.queues[queue].iter().map(|body| (*body, Place::Delivered)))
@@ -80,10 +82,6 @@ pub(super) fn check_accounts(world: &World, bridges: &[Bridge]) {
             assert!(copies[body as usize] > 0, "message {body} of queue {queue} is lost at {:?}", world.now);
             copies[body as usize] -= 1;
         }
-    }
-    let is_at_quota = |bridge: &Bridge| world.scenario.unsendable == Unsendable::KeptUpTo(bridge.disk.unsendable.len());
-    for &body in audit.discarded.iter().flatten() {
-        assert!(world.scenario.is_unsendable(body) && bridges.iter().any(is_at_quota), "{body} was discarded");
     }
 }
 
@@ -117,7 +115,7 @@ pub(super) fn check_outcome(world: &World, bridges: &[Bridge], ids: Ids) {
                 Duplicates::InDoubt => is_reported || audit.in_doubt[queue].contains(body),
                 Duplicates::AsPromised => is_excused(*body, "duplicates"),
             };
-            assert!(may_repeat, "message {body} of queue {queue} arrived twice");
+            assert!(may_repeat, "message {body} of queue {queue} arrived twice, with {ids:?} ids");
         }
         let (duplicates, channels) = (repeated.len(), audit.ended_channels[queue]);
         let is_bounded = scenario.duplicates != Duplicates::OnePerChannelWithoutId || duplicates <= channels;

@@ -16,8 +16,9 @@ use self::courier::Courier;
 use self::intake::Intake;
 use self::ledger_link::{LedgerLink, TakeoverSession};
 use self::refusal::Refusal;
-use super::disk::{Disk, MESSAGE_BYTES, body};
-use super::{Fault, QUEUES, Scenario, World};
+use super::audit::Audit;
+use super::disk::{Disk, MESSAGE_BYTES, body, queue_of_gone_client, route_of};
+use super::{Fault, QUEUES, Scenario, Unsendable, World};
 use crate::bridge::to_msmq::consuming::gate::History;
 use crate::bridge::tracking::deliveries::tracker::{Action, DeliveryTracker, SendOutcome};
 use crate::bridge::tracking::ids::ordinals::ids_to_skip;
@@ -121,7 +122,7 @@ impl Io<'_> {
             Write::Store(submission) => submission.commit(self.disk),
             Write::Keep(refusal) => refusal.commit(self.disk, self.world),
             Write::Update(update) => self.disk.update(update),
-            Write::History(queue, history) => _ = self.disk.histories.insert(*queue, *history),
+            Write::History(queue, history) => _ = self.disk.histories.insert(*queue, history.clone()),
             Write::Remove(row, outcome, cause) => {
                 let removed = self.disk.rows.remove(row);
                 if removed.is_some() && *cause == courier::Cause::OrderAck && self.world.windows.keeps_messages {
@@ -162,9 +163,8 @@ impl Bridge {
         self.disk.bodies(queue).chain(takeover.into_iter().flat_map(|session| session.bodies.clone())).collect()
     }
 
-    pub(super) fn holds_deliveries(&self, world: &World) -> bool {
-        let mut intakes = self.process.iter().flat_map(|process| &process.consumers);
-        intakes.any(|intake| world.broker.unsettled(intake.channel()).next().is_some())
+    pub(super) fn holds_deliveries(&self, queue: usize, world: &World) -> bool {
+        self.process.as_ref().is_some_and(|it| world.broker.unsettled(it.consumers[queue].channel()).next().is_some())
     }
 
     /// Whether the gate of a route is shut, with a fault whose reason contains these words.
@@ -174,6 +174,17 @@ impl Bridge {
 
     pub(super) fn consumes(&self, queue: usize, world: &World) -> bool {
         self.process.as_ref().is_some_and(|process| world.broker.is_active(process.consumers[queue].channel()))
+    }
+
+    /// Lets an operator export and purge the replies for a client that is gone.
+    pub(super) fn purge_replies(&mut self, world: &mut World) {
+        let Some(process) = &mut self.process else { return };
+        for (route, queue) in (0..QUEUES).map(|route| (route, queue_of_gone_client(route))) {
+            for ((_, position), row) in self.disk.rows.extract_if(.., |(other, _), _| *other == queue) {
+                world.audit.dead_letters[route].push(body(&row));
+                process.tracker.on_removed(queue, &[position], SendOutcome::Removed, world.now);
+            }
+        }
     }
 
     pub(super) fn inject(&mut self, fault: Fault, world: &mut World) {
@@ -214,18 +225,18 @@ impl Bridge {
                 self.exit(world);
             }
             Fault::DiskLost => {
-                self.exit(world);
+                self.lose_disk(world);
                 *self = Self::new(self.address, self.routes.clone(), world);
             }
             Fault::Restore | Fault::Snapshot => {
-                self.exit(world);
+                self.lose_disk(world);
                 self.disk.restore(&self.backup);
                 // Restored rows may since have been requeued at the broker and sent with other ids. Only the
                 // bridge's own sequence or a shared ledger can show that.
                 let Scenario { transactional, bridges, has_shared_ledger, .. } = world.scenario;
                 let is_detected = transactional && (bridges == 1 || has_shared_ledger);
                 for ((queue, _), row) in self.disk.rows.iter().filter(|_| !is_detected) {
-                    world.audit.in_doubt[queue.0 as usize].insert(body(row));
+                    world.audit.in_doubt[route_of(*queue)].insert(body(row));
                 }
                 if fault == Fault::Restore {
                     self.disk.restored_below = self.disk.next_arrival;
@@ -257,6 +268,12 @@ impl Bridge {
         if world.rng.random_ratio(1, 100) {
             self.backup = self.disk.clone();
         }
+        let is_at_quota =
+            matches!(world.scenario.unsendable, Unsendable::KeptUpTo(most) if self.disk.unsendable.len() >= most);
+        if is_at_quota && world.rng.random_ratio(1, 100) {
+            // An operator takes them.
+            self.disk.unsendable.drain(..).for_each(|(queue, body)| world.audit.dead_letters[queue].push(body));
+        }
         if self.process.is_none() && now >= self.start_at {
             self.start(world, unix_now);
         }
@@ -267,7 +284,7 @@ impl Bridge {
         for write in committed.drain(..) {
             match write {
                 Write::Store(submission) => {
-                    consumers[submission.prepared_message.queue.0 as usize].on_committed(submission, io);
+                    consumers[route_of(submission.prepared_message.queue)].on_committed(submission, io);
                 }
                 Write::Keep(refusal) => consumers[refusal.queue].on_kept(refusal, io),
                 Write::Update(update) => io.tracker.on_committed(&update, now),
@@ -319,10 +336,18 @@ impl Bridge {
         });
     }
 
+    fn lose_disk(&mut self, world: &mut World) {
+        self.exit(world);
+        let Audit { received, lost_with_disk, .. } = &mut world.audit;
+        for queue in (0..QUEUES).filter(|_| world.scenario.settle_after.is_some()) {
+            lost_with_disk[queue].extend(self.disk.owned(queue).filter(|body| received[queue].contains(body)));
+        }
+    }
+
     fn exit(&mut self, world: &mut World) {
         // The disk does not show which rows were sent, so the next process sends them all.
         for ((queue, _), row) in &self.disk.rows {
-            world.audit.in_doubt[queue.0 as usize].insert(body(row));
+            world.audit.in_doubt[route_of(*queue)].insert(body(row));
         }
         for mut intake in self.process.take().into_iter().flat_map(|process| process.consumers) {
             intake.close(world);

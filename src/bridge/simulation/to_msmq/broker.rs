@@ -2,7 +2,8 @@
 //! can notice its failure at different times.
 //!
 //! Its queues are those of RabbitMQ 4.2: returned messages come first, in the order of their return, and each return counts
-//! towards the delivery limit.
+//! towards the delivery limit. A cancellation returns all deliveries that are on their way, which is worse than what RabbitMQ
+//! does.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
@@ -53,11 +54,21 @@ struct Channel {
     /// Set when nothing passes any more: the time at which the broker closes the channel.
     closes_at: Option<Moment>,
     is_abandoned: bool,
+    has_credit: bool,
+    is_cancelled: bool,
 }
 
 enum InTransit {
     Settlement(u32, Disposition),
     RoundTrip,
+    Credit(bool),
+    Cancel,
+}
+
+impl Channel {
+    fn consumes(&self, queue: usize) -> bool {
+        self.queue == queue && !self.is_cancelled
+    }
 }
 
 pub(super) fn place(message: &IncomingMessage) -> u32 {
@@ -101,11 +112,9 @@ impl Broker {
 
     pub(super) fn counts(&self, queue: usize) -> QueueCounts {
         let ready = self.queues[queue].values().filter(|queued| !queued.is_open).count() as u32;
-        QueueCounts { ready, consumers: self.channels.values().any(|channel| channel.queue == queue).into() }
-    }
-
-    pub(super) fn prefetches(&self, queue: usize) -> Vec<u16> {
-        self.channels.values().filter(|channel| channel.queue == queue).map(|channel| channel.prefetch).collect()
+        let is_settling = |it: &Channel| it.queue == queue && !it.open.is_empty();
+        let counts = |it: &Channel| it.consumes(queue) || self.scenario.counts_cancelled_consumers && is_settling(it);
+        QueueCounts { ready, consumers: self.channels.values().any(counts).into() }
     }
 
     pub(super) fn open(&mut self, queue: usize, prefetch: u16) -> u64 {
@@ -121,6 +130,8 @@ impl Broker {
             answer_behind: None,
             closes_at: None,
             is_abandoned: false,
+            has_credit: true,
+            is_cancelled: false,
         };
         self.channels.insert(self.next_channel, channel);
         self.next_channel
@@ -137,8 +148,8 @@ impl Broker {
 
     /// Whether a channel is the one that gets its queue's messages.
     pub(super) fn is_active(&self, id: u64) -> bool {
-        let Some(Channel { queue, .. }) = self.channels.get(&id) else { return false };
-        self.scenario.has_competing_consumers || self.channels.range(..id).all(|(_, other)| other.queue != *queue)
+        let Some(Channel { queue, is_cancelled: false, .. }) = self.channels.get(&id) else { return false };
+        self.scenario.has_competing_consumers || self.channels.range(..id).all(|(_, other)| !other.consumes(*queue))
     }
 
     /// Whether deliveries of a queue are on their way to a consumer.
@@ -163,6 +174,24 @@ impl Broker {
         self.channels.get(&id).inspect(|channel| channel.settle.send(InTransit::RoundTrip).unwrap());
     }
 
+    pub(super) fn set_credit(&self, id: u64, has_credit: bool) {
+        self.channels.get(&id).inspect(|channel| channel.settle.send(InTransit::Credit(has_credit)).unwrap());
+    }
+
+    pub(super) fn cancel(&self, id: u64) {
+        self.channels.get(&id).inspect(|channel| channel.settle.send(InTransit::Cancel).unwrap());
+    }
+
+    pub(super) fn is_cancelled(&self, id: u64) -> bool {
+        self.works(id) && self.channels[&id].is_cancelled
+    }
+
+    /// Applies the frames in transit, and returns whether the bridge has all that the broker will send without more.
+    pub(super) fn has_window_arrived(&mut self, id: u64, audit: &mut Audit) -> bool {
+        self.serve(id, usize::MAX, audit);
+        self.works(id) && self.channels[&id].deliveries.is_empty()
+    }
+
     pub(super) fn take_answer(&mut self, id: u64) -> bool {
         self.channels.get_mut(&id).is_some_and(|channel| channel.answer_behind.take_if(|ahead| *ahead == 0).is_some())
     }
@@ -172,9 +201,17 @@ impl Broker {
         let Some(queue) = self.channels.get(&id).map(|channel| channel.queue) else { return };
         let is_active = self.is_active(id);
         let Some(channel) = self.channels.get_mut(&id) else { return };
+        let mut on_their_way = BTreeSet::new();
         for frame in channel.in_transit.try_iter().take(if channel.closes_at.is_some() { 0 } else { frames }) {
             match frame {
                 InTransit::RoundTrip => channel.answer_behind = Some(channel.deliveries.len()),
+                InTransit::Credit(has_credit) => channel.has_credit = has_credit,
+                InTransit::Cancel => {
+                    channel.is_cancelled = true;
+                    channel.answer_behind = channel.answer_behind.and(Some(0));
+                    on_their_way.extend(channel.deliveries.drain(..).map(|delivery| place(&delivery.message)));
+                    channel.open.retain(|place| !on_their_way.contains(place));
+                }
                 InTransit::Settlement(_, Disposition::Requeue) => {}
                 InTransit::Settlement(place, disposition) => {
                     assert!(channel.open.remove(&place));
@@ -188,7 +225,10 @@ impl Broker {
                 }
             }
         }
-        let room = if is_active { usize::from(channel.prefetch) - channel.open.len() } else { 0 };
+        if channel.is_cancelled {
+            return self.take_back(queue, &on_their_way, audit);
+        }
+        let room = if is_active && channel.has_credit { usize::from(channel.prefetch) - channel.open.len() } else { 0 };
         if room == 0 {
             return;
         }
@@ -261,20 +301,23 @@ impl Broker {
         let channel = self.channels.remove(&id)?;
         audit.in_doubt[channel.queue].extend(channel.open.intersection(&audit.sent[channel.queue]));
         audit.ended_channels[channel.queue] += 1;
-        let is_partial = self.queues[channel.queue].values().any(|queued| queued.deliveries > 0 && !queued.is_open);
-        audit.displaced[channel.queue].extend(channel.open.iter().filter(|_| is_partial));
-        let mut returned: Vec<_> =
-            self.queues[channel.queue].iter_mut().filter(|(place, _)| channel.open.contains(place)).collect();
+        self.take_back(channel.queue, &channel.open, audit);
+        Some(channel)
+    }
+
+    fn take_back(&mut self, queue: usize, places: &BTreeSet<u32>, audit: &mut Audit) {
+        let is_partial = self.queues[queue].values().any(|queued| queued.deliveries > 0 && !queued.is_open);
+        audit.displaced[queue].extend(places.iter().filter(|_| is_partial));
+        audit.returns += places.len();
+        let mut returned: Vec<_> = self.queues[queue].iter_mut().filter(|(place, _)| places.contains(place)).collect();
         returned.sort_by_key(|(_, queued)| queued.turn);
         for (place, queued) in returned {
             self.next_turn += 1;
             queued.turn = self.next_turn;
             queued.is_open = false;
             if self.scenario.settle_after != NEVER_DUE && self.scenario.marks_redeliveries {
-                audit.most_returns = audit.most_returns.max(queued.deliveries);
                 assert!(queued.deliveries <= DELIVERY_LIMIT, "message {place} has reached the delivery limit");
             }
         }
-        Some(channel)
     }
 }

@@ -14,6 +14,15 @@ use crate::store::{DeliveryRecord, DeliveryUpdate, Position, QueueId, RowKey, St
 /// What a message counts for, unless it has grown. Its delivery is not larger.
 pub(super) const MESSAGE_BYTES: u64 = 64;
 
+/// Returns the outgoing queue in which a route keeps the replies for a client that is gone.
+pub(super) const fn queue_of_gone_client(route: usize) -> QueueId {
+    QueueId((QUEUES + route) as u32)
+}
+
+pub(super) const fn route_of(queue: QueueId) -> usize {
+    queue.0 as usize % QUEUES
+}
+
 #[derive(Clone, Default)]
 pub(super) struct Disk {
     pub(super) guid: Guid,
@@ -29,9 +38,13 @@ pub(super) struct Disk {
     /// The queue and body of each delivery that was kept because it could not be sent.
     pub(super) unsendable: Vec<(usize, u32)>,
     pub(super) is_full: bool,
+    /// The bytes that the volume has for each outgoing queue, if it is that small.
+    pub(super) capacity: Option<u64>,
+    /// How many messages in a row each queue has taken beyond its quota.
+    pub(super) excess: BTreeMap<QueueId, u16>,
     /// By the route's outgoing queue.
     pub(super) histories: BTreeMap<QueueId, History>,
-    /// The most bytes of one outgoing queue, and how many of them are copies that await their final acknowledgment.
+    /// The quota of each outgoing queue, and how many of its bytes are copies that await their final acknowledgment.
     pub(super) quota: u64,
     pub(super) unread: [u64; QUEUES],
     sizes: BTreeMap<RowKey, u64>,
@@ -44,7 +57,7 @@ impl Disk {
 
     /// The quota is a setting, and the unread messages are those of Windows.
     pub(super) fn restore(&mut self, backup: &Self) {
-        *self = Self { quota: self.quota, unread: self.unread, ..backup.clone() };
+        *self = Self { quota: self.quota, unread: self.unread, capacity: self.capacity, ..backup.clone() };
     }
 
     /// Returns the time stamp of the current sequences.
@@ -61,13 +74,21 @@ impl Disk {
         self.rows.range(key(from)..key(u64::MAX)).map(|(_, row)| row)
     }
 
-    pub(super) fn used(&self, queue: QueueId) -> u64 {
-        let rows = self.read(queue, 0).map(|row| self.sizes[&(queue, row.position)]);
-        rows.sum::<u64>() + self.unread[queue.0 as usize]
+    fn bytes(&self, queue: QueueId) -> u64 {
+        self.read(queue, 0).map(|row| self.sizes[&(queue, row.position)]).sum()
     }
 
+    pub(super) fn is_at_quota(&self, queue: QueueId) -> bool {
+        self.bytes(queue) + self.unread.get(queue.0 as usize).unwrap_or(&0) >= self.quota
+    }
+
+    /// Returns the room on the volume.
     pub(super) fn free(&self, queue: QueueId) -> u64 {
-        if self.is_full { 0 } else { self.quota.saturating_sub(self.used(queue)) }
+        if self.is_full { 0 } else { self.capacity.map_or(u64::MAX, |bytes| bytes.saturating_sub(self.bytes(queue))) }
+    }
+
+    fn rows_of(&self, route: usize) -> impl Iterator<Item = &StoredMessage> {
+        self.read(QueueId(route as u32), 0).chain(self.read(queue_of_gone_client(route), 0))
     }
 
     /// Notes that a removed row still counts towards the quota.
@@ -76,10 +97,10 @@ impl Disk {
     }
 
     pub(super) fn bodies(&self, queue: usize) -> impl Iterator<Item = u32> {
-        self.read(QueueId(queue as u32), 0).map(body)
+        self.rows_of(queue).map(body)
     }
 
-    /// Returns `None` if the queue or the store is full.
+    /// Returns `None` if the volume is full.
     pub(super) fn store(
         &mut self,
         queue: QueueId,
@@ -90,6 +111,8 @@ impl Disk {
         if size > self.free(queue) {
             return None;
         }
+        let excess = if self.is_at_quota(queue) { self.excess.get(&queue).unwrap_or(&0) + 1 } else { 0 };
+        self.excess.insert(queue, excess);
         let position = Position::of_lowest_priority(self.next_arrival);
         self.next_arrival += 1;
         let row = StoredMessage { position, frame, received_at: 0, may_be_repeated: false, marks, reason: None };
@@ -120,7 +143,7 @@ impl Disk {
         let is_brokers = |stored: &StoredMessage| {
             self.records.values().any(|(record, row)| row.1 == stored.position && !record.has(DeliveryRecord::OWNED))
         };
-        self.read(QueueId(queue as u32), 0).filter(move |stored| !is_brokers(stored)).map(body)
+        self.rows_of(queue).filter(move |stored| !is_brokers(stored)).map(body)
     }
 }
 

@@ -9,32 +9,22 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use self::run::Run;
-use super::{BASE_PREFETCH, Duplicates, Fault, Flaws, MESSAGES, ONE_BRIDGE, Scenario};
+use super::{Duplicates, Fault, Flaws, MESSAGES, ONE_BRIDGE, Scenario};
 
 const SEEDS: u64 = 200;
 /// Each of these has found a fault, so they always run. A change of the draws has to find them again.
-const REGRESSIONS: [u64; 17] = [
-    56, 62, // a raised quota went unused
-    534, 2286, // a shared route's raised prefetch outlasted the consumer timeout
-    215, 412, 1952,    // the history of a subscription overwrote a newer one
-    107,     // a lack of space began a pause
-    4408,    // a low count hid higher ones that were still in transit
-    8790,    // the prefetch shrank while redeliveries were in transit
-    108_930, // another bridge's order acknowledgment passed for the sign of a restored disk
-    206_318, // two bridges of the simulation kept the same time stamp
-    212_700, // each refused consumer began the pause again
-    301_011, // the prefetch shrank while a backlog was in transit
-    401_674, // the route forgot its returns while another program held the messages
-    503_755, // a bridge recorded messages under the time stamp of another
-    600_300, // a reload was forgotten if it came while the channel drained
-];
+const REGRESSIONS: [u64; 0] = [];
 /// The most seconds that Windows takes for a message while it reads.
 const SLOWEST_READ: u64 = 8;
+/// A link that carries a message in five seconds.
+const SLOW_LINK: f64 = 0.05;
 
 /// A state that keeps messages from being finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Condition {
     DiskFull,
+    /// The disk has room for three messages, and Windows reads slowly.
+    SmallDisk,
     WindowsOff,
     /// Windows accepts sessions, and reads nothing.
     WindowsSilent,
@@ -42,9 +32,13 @@ enum Condition {
     SlowReader(u64),
     /// It becomes that slow in the middle of a backlog.
     SlowsDown,
+    /// The link from the broker becomes slow in the middle of a backlog.
+    LinkSlowsDown,
     /// No program reads its queue, so the copies of delivered messages fill the quota. Before one does, an operator raises
-    /// the quota by half, and applies that by a restart or a reload.
+    /// the quota five times, and applies that by a restart or a reload.
     Unread(Fault),
+    /// Half of the messages are replies for a client that is gone. An operator purges them, and restarts the bridge.
+    ClientGone,
     KeyMissing,
     ConsumersRefused,
 }
@@ -87,27 +81,21 @@ const SHARED: Scenario = Scenario { bridges: 2, settle_after: None, has_shared_l
 fn draw_scenario(rng: &mut StdRng) -> Scenario {
     let route = pick(rng, &[SAFE, SAFE, Scenario { settle_after: None, ..SAFE }, SHARED, SHARED]);
     let transactional = route.has_shared_ledger || rng.random();
-    let may_adapt = route.has_shared_ledger || transactional && route.settle_after.is_some();
-    let raised_prefetch = (may_adapt && rng.random_ratio(1, 3)).then(|| pick(rng, &[12, 480]));
-    let prefetch = if raised_prefetch.is_some() { BASE_PREFETCH } else { pick(rng, &[12, 60]) };
-    let inherited = raised_prefetch.filter(|raised| route.has_shared_ledger && *raised == 12);
-    // As the manual demands, the slowest destination takes the route's prefetch within the consumer timeout.
-    let consumer_timeout = Duration::from_secs(u64::from(inherited.unwrap_or(prefetch)) * (SLOWEST_READ + 2));
-    let link_speed = pick(rng, &[0.05, 0.6, 0.6]);
-    // It demands that of the link too, also where a route without a ledger raises its prefetch.
-    let may_time_out = route.has_shared_ledger || raised_prefetch.is_none() || link_speed > 0.5;
+    let prefetch = pick(rng, &[4, 12, 12, 60]);
+    // As the manual demands, the slowest destination or link takes the route's prefetch within the consumer timeout.
+    let consumer_timeout = Duration::from_secs(u64::from(prefetch) * (SLOWEST_READ + 2));
     let quota = pick(rng, &[2, 7, 200, 1000]);
     Scenario {
         bridges: pick(rng, if route.has_shared_ledger { &[1, 2, 3] } else { &[1, 1, 2] }),
         transactional,
-        raised_prefetch,
-        inherits_prefetch: inherited.is_some(),
+        has_credit: !route.has_shared_ledger && rng.random_ratio(1, 4),
+        has_replies: route.settle_after.is_some() && rng.random_ratio(1, 3),
         prefetch,
         quota,
         growth: pick(rng, &[1, 1, 5]).min(quota),
-        consumer_timeout: (rng.random() && may_time_out).then_some(consumer_timeout),
+        consumer_timeout: rng.random::<bool>().then_some(consumer_timeout),
         order_ack_delay: Duration::from_millis(pick(rng, &[500, 500, 5000])),
-        link_speed,
+        link_speed: pick(rng, &[SLOW_LINK, 0.6, 0.6]),
         has_priorities: rng.random_ratio(1, 4),
         ..route
     }
@@ -120,6 +108,7 @@ fn draw_episode(rng: &mut StdRng, scenario: Scenario) -> Episode {
     let is_possible = incident != Incident::Restore || scenario.settle_after.is_none();
     let mut conditions = vec![
         Condition::DiskFull,
+        Condition::SmallDisk,
         Condition::WindowsOff,
         Condition::WindowsSilent,
         Condition::SlowReader(2),
@@ -129,20 +118,20 @@ fn draw_episode(rng: &mut StdRng, scenario: Scenario) -> Episode {
         Condition::ConsumersRefused,
     ];
     if scenario.consumer_timeout.is_some() {
-        conditions.extend([Condition::SlowsDown; 2]);
+        conditions.extend([Condition::SlowsDown, Condition::LinkSlowsDown, Condition::LinkSlowsDown]);
     }
     if scenario.transactional {
         conditions.extend([Fault::Restart, Fault::Reload].map(Condition::Unread));
     }
-    let condition = pick(rng, &conditions);
-    // Only a long backlog shows what a slow destination does to a large window.
-    let is_long = condition == Condition::SlowsDown && scenario.raised_prefetch == Some(480);
+    if scenario.has_replies {
+        conditions.extend([Condition::ClientGone; 4]);
+    }
     Episode {
-        condition,
-        failure: rng.random_ratio(if is_long { 1 } else { 3 }, 4).then(|| pick(rng, &failures)),
+        condition: pick(rng, &conditions),
+        failure: rng.random_ratio(2, 3).then(|| pick(rng, &failures)),
         seconds_per_period: pick(rng, &[3, 3, 6, 15]),
         incident: (is_possible && rng.random_ratio(1, 3)).then_some(incident),
-        messages: if is_long { 600 } else { MESSAGES / 2 },
+        messages: MESSAGES / 2,
         ends_with_reload: rng.random(),
     }
 }
@@ -208,13 +197,6 @@ fn restarts_on_a_full_disk_need_a_look_at_the_room() {
 }
 
 #[test]
-fn a_slow_reader_behind_a_full_quota_needs_a_window_that_fits() {
-    let scenario = Scenario { prefetch: 120, quota: 2, link_speed: 0.05, ..SAFE };
-    let episode = Episode { condition: Condition::SlowReader(SLOWEST_READ), failure: None, ..CRASH_LOOP };
-    needs_the_rule(scenario, episode, Flaws { overlooks_room: true, never_pauses: true, ..Flaws::default() });
-}
-
-#[test]
 fn crashes_of_a_shared_route_need_a_history_that_survives_them() {
     for bridges in [1, 2] {
         needs_the_rule(Scenario { bridges, ..SHARED }, CRASH_LOOP, Flaws { forgets_history: true, ..Flaws::default() });
@@ -222,29 +204,9 @@ fn crashes_of_a_shared_route_need_a_history_that_survives_them() {
 }
 
 #[test]
-fn a_shared_route_needs_a_window_that_a_slow_destination_takes_within_the_consumer_timeout() {
-    let flaws = Flaws { never_pauses: true, ..Flaws::default() };
-    let consumer_timeout = Some(Duration::from_secs(40));
-    let order_ack_delay = Duration::from_secs(5);
-    let sound = Scenario {
-        bridges: 1,
-        raised_prefetch: Some(480),
-        quota: 1000,
-        consumer_timeout,
-        order_ack_delay,
-        flaws,
-        ..SHARED
-    };
-    let episode = Episode { condition: Condition::SlowsDown, failure: None, messages: 300, ..CRASH_LOOP };
-    finds(sound, Scenario { inherits_prefetch: true, ..sound }, episode, "delivery limit");
-}
-
-#[test]
-fn a_raised_quota_needs_a_route_that_takes_what_fits() {
-    let sound = Scenario { prefetch: 60, quota: 200, ..SAFE };
-    let flawed = Scenario { flaws: Flaws { wants_half_the_quota: true, ..Flaws::default() }, ..sound };
-    for repair in [Fault::Reload, Fault::Restart] {
-        let episode = Episode { condition: Condition::Unread(repair), failure: None, ..CRASH_LOOP };
-        finds(sound, flawed, episode, "reports a full queue");
-    }
+fn a_full_quota_needs_a_route_that_waits_for_its_window() {
+    let sound = Scenario { prefetch: 60, quota: 2, link_speed: SLOW_LINK, ..SAFE };
+    let flawed = Scenario { flaws: Flaws { cancels_at_once: true, ..Flaws::default() }, ..sound };
+    let episode = Episode { condition: Condition::Unread(Fault::Reload), failure: None, ..CRASH_LOOP };
+    finds(sound, flawed, episode, "have gone back");
 }

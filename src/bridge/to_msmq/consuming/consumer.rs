@@ -1,31 +1,31 @@
 //! Decides what a route from a broker does during the life of one channel. A state machine without I/O.
 
 mod admission;
+mod flow;
 mod lookahead;
 mod progress;
 mod queue_watch;
 mod rivals;
 #[cfg(test)]
-pub(super) mod tests;
-mod window;
+mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use connector_api::{Delivery, Fault, FaultKind, IncomingMessage, QueueCounts, Receipt};
+use connector_api::{Delivery, Fault, FaultKind, IncomingMessage, Receipt};
 
 use self::admission::{BacklogWait, Inflow};
+pub(crate) use self::flow::{Flow, FlowAction};
 use self::lookahead::Lookahead;
 pub(crate) use self::progress::{Observation, Tally};
 pub(crate) use self::queue_watch::QueueWatch;
 pub(crate) use self::rivals::Rivals;
-use self::window::Window;
-pub(crate) use self::window::WindowLimits;
 use super::sharing::{Sharing, SharingAction, SharingEvent};
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::tracking::deliveries::tracker::{ChannelId, ChannelOptions, DeliveryTracker, EntryNumber};
 use crate::bridge::tracking::deliveries::{Attempt, DeliveryIdentity};
+use crate::bridge::tracking::queues::outgoing::stall::MAX_ACK_DELAY;
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::MessageId;
@@ -40,7 +40,7 @@ pub(super) const MAX_BACKLOG_BYTES: usize = 32 << 20;
 const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(5);
 /// A channel counts as healthy after this long without a failure, even if nothing has arrived.
 const PROBATION: Duration = Duration::from_millis(500);
-/// The longer probation after a full queue, which tends to fill up again as soon as it has a little space.
+/// The longer probation after a full queue or disk, which tends to fill up again as soon as it has a little space.
 const PROBATION_AFTER_FULL: Duration = Duration::from_secs(5);
 /// A "confirmed" route requeues its deliveries when none has completed for this long. Below RabbitMQ's consumer
 /// timeout.
@@ -59,19 +59,6 @@ pub(crate) struct ConsumerOptions {
     pub(crate) jitter: f64,
 }
 
-/// How a channel consumes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Subscription {
-    /// The prefetch without a lack of space.
-    pub(crate) full_prefetch: u16,
-    /// Whether the prefetch is lower than that. The channel then holds its deliveries until they fit.
-    pub(crate) is_lowered: bool,
-    /// The size of the largest message that the route can store.
-    pub(crate) quota: u64,
-    /// The limits and the first value of a prefetch that adapts.
-    pub(crate) window: Option<(WindowLimits, u16)>,
-}
-
 /// A new delivery that has to be translated.
 #[derive(Debug)]
 pub(crate) struct TranslationJob {
@@ -79,6 +66,8 @@ pub(crate) struct TranslationJob {
     pub(crate) message: IncomingMessage,
     /// Whether nothing shows if the message was sent before.
     pub(crate) may_be_duplicate: bool,
+    /// Whether the broker has counted a return of it towards a delivery limit.
+    pub(crate) has_gone_back: bool,
     since: Moment,
 }
 
@@ -106,6 +95,8 @@ pub(crate) enum Event<P> {
         bytes: usize,
     },
     StoreFailed(PreparedMessage<P>),
+    /// The answer to a [`FlowAction`].
+    Flow(Flow),
     ChannelLost(Fault),
     /// The destination of a "confirmed" route has been unreachable for this long.
     Unreachable(Fault, Duration),
@@ -132,6 +123,7 @@ pub(crate) enum Action<P> {
     Resend(Box<TranslationJob>, MessageId, SequencePosition),
     /// Begin a round trip on the channel, and answer with `RoundTrip` when it ends.
     RoundTrip,
+    Flow(FlowAction),
     Sharing(SharingAction),
     /// Log a duplicate delivery, with its `message-id`.
     ReportRepeat(Option<String>),
@@ -150,35 +142,26 @@ pub(crate) enum CloseReason {
     Stalled,
     /// This message has waited too long to be translated.
     Deferred(Arc<TranslationJob>),
-    /// Messages have waited too long for space.
+    /// Messages have waited too long for the disk.
     NoSpace,
     /// Deliveries did not fit into memory.
     Overflow(DroppedDeliveries),
-    /// Consume again at once, with this prefetch.
-    Resized(u16),
+    /// The consumer was cancelled at a full quota, and has settled all its deliveries.
+    Cancelled,
     /// Consume again at once.
     Reopened,
-}
-
-impl CloseReason {
-    pub(super) const fn is_lack_of_space(&self) -> bool {
-        matches!(self, Self::NoSpace | Self::Overflow(DroppedDeliveries { queue: Some(_), .. }))
-    }
 }
 
 /// The deliveries whose bodies were dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DroppedDeliveries {
-    /// The queue that was full; `None` if the route was blocked for another reason.
-    queue: Option<QueueId>,
     pub(crate) count: usize,
     pub(crate) bytes: u64,
 }
 
 /// Deliveries whose bodies were dropped. Once one is dropped, so are all later ones, which must not overtake it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct OverflowedDeliveries {
-    queue: Option<QueueId>,
     deliveries: Vec<(Receipt, DeliveryIdentity)>,
     bytes: u64,
 }
@@ -228,13 +211,13 @@ pub(crate) struct Consumer<P> {
     channel: ChannelId,
     backlog: Backlog,
     blockage: Blockage<P>,
-    /// `None` while the prefetch is fixed, and before the channel consumes.
-    window: Option<Window>,
+    flow: Flow,
+    /// Whether a quota is full.
+    is_full: bool,
+    stop_requested_at: Option<Moment>,
     sharing: Option<Sharing>,
     is_in_round_trip: bool,
     is_reopening: bool,
-    /// Whether no delivery was ready or in transit at the last question. `None` if the broker does not tell.
-    is_queue_drained: Option<bool>,
     overflow: Option<OverflowedDeliveries>,
     prepared: Option<PreparedMessage<P>>,
     storing: usize,
@@ -279,11 +262,12 @@ impl<P> Consumer<P> {
                 retry_at: None,
                 since: None,
             },
-            window: None,
+            flow: Flow::Open,
+            is_full: false,
+            stop_requested_at: None,
             sharing,
             is_in_round_trip: false,
             is_reopening: false,
-            is_queue_drained: None,
             overflow: None,
             prepared: None,
             storing: 0,
@@ -320,7 +304,7 @@ impl<P> Consumer<P> {
             || self.overflow.is_some()
             || self.is_reopening
             || self.backlog.waits_for == Some(BacklogWait::Takeover)
-            || self.window.as_ref().is_some_and(Window::waits_for_tracker)
+            || matches!(self.flow, Flow::WindowArrived | Flow::Cancelled)
     }
 
     /// Whether to receive another delivery. A blocked or draining consumer keeps receiving, to notice a lost channel
@@ -342,17 +326,16 @@ impl<P> Consumer<P> {
             return (self.storing == 0).then_some(*deadline);
         }
         let is_flowing = !self.blockage.exists() && self.blockage.since.is_none() && self.overflow.is_none();
-        let healthy_at = self.healthy_at.filter(|_| is_flowing);
+        let healthy_at = self.healthy_at.filter(|_| is_flowing && !self.is_full);
         let sharing = self.sharing.as_ref().and_then(Sharing::deadline);
-        let window = self.window.as_ref().filter(|_| is_flowing).and_then(Window::deadline);
         [
             self.blockage.retry_at,
             self.pause_begins(tracker),
             self.overflows_at(tracker),
             healthy_at,
             sharing,
-            window,
             self.stalled_at(tracker),
+            self.stops_at(),
         ]
         .into_iter()
         .flatten()
@@ -367,11 +350,7 @@ impl<P> Consumer<P> {
                 {
                     self.backlog.inflow = Inflow::Since(now);
                 }
-                let is_idle = self.is_idle(tracker);
-                self.tally.on_delivery(size(&delivery.message), identity.attempt, is_idle, now);
-                if let Some(window) = &mut self.window {
-                    window.on_delivery(size(&delivery.message), tracker.open_deliveries(self.channel), now);
-                }
+                self.tally.on_delivery(identity.attempt, now);
                 if let Some(overflow) = &mut self.overflow {
                     overflow.push(delivery, identity);
                 } else {
@@ -393,15 +372,17 @@ impl<P> Consumer<P> {
             }
             Event::Stored { count, bytes } => {
                 self.end_storing(count, bytes);
-                self.tally.unstored = None;
+                self.tally.is_disk_full &= self.overflow.is_some();
                 self.on_progress(now);
             }
             Event::StoreFailed(prepared_message) => {
                 self.end_storing(1, prepared_message.bytes);
-                self.tally.on_store_failed(prepared_message.queue, prepared_message.bytes);
+                self.tally.is_disk_full = true;
                 self.blockage.failed.insert(prepared_message.number, prepared_message);
                 (self.was_full, self.healthy_at) = (true, Some(now + PROBATION_AFTER_FULL));
             }
+            Event::Flow(_) if self.is_draining() => {}
+            Event::Flow(flow) => self.set_flow(flow, tracker),
             Event::ChannelLost(fault) => self.drain(CloseReason::Lost(fault), tracker, now),
             Event::Unreachable(fault, outage) => {
                 if self.is_idle(tracker) || outage >= self.extended(OUTAGE_TIMEOUT, tracker) {
@@ -428,32 +409,22 @@ impl<P> Consumer<P> {
             }
             Event::ResendDeferred(job) => self.drain(CloseReason::Deferred(job.into()), tracker, now),
             Event::Reopen => self.is_reopening = true,
-            Event::Stop => self.drain(CloseReason::Stopped, tracker, now),
+            Event::Stop => {
+                self.stop_requested_at.get_or_insert(now);
+                if self.flow == Flow::Open {
+                    self.drain(CloseReason::Stopped, tracker, now);
+                }
+            }
         }
     }
 
-    pub(crate) fn on_subscribed(&mut self, subscription: Subscription, tracker: &mut DeliveryTracker, now: Moment) {
-        if subscription.is_lowered {
-            self.options.blocked_timeout = Duration::MAX;
-        }
-        self.window = subscription.window.map(|(limits, prefetch)| Window::new(limits, prefetch, now));
-        tracker.set_prefetch(self.channel, subscription.full_prefetch);
+    pub(crate) fn on_subscribed(&mut self, now: Moment) {
         self.backlog.inflow = Inflow::Since(now);
-        self.tally.quota = Some(subscription.quota);
+        self.tally.is_subscribed = true;
         self.tally.expects_redelivery = true;
         if let Some(sharing) = &mut self.sharing {
             sharing.roster.on_subscribed();
         }
-    }
-
-    /// Takes the answer that has come through the channel, behind its deliveries. A busy quorum queue reports no consumers.
-    pub(crate) fn on_counts(&mut self, counts: Option<QueueCounts>) {
-        self.is_queue_drained = counts.map(|counts| counts == QueueCounts { ready: 0, consumers: 1 });
-    }
-
-    pub(crate) fn on_question(&mut self, now: Moment) {
-        self.sharing.iter_mut().for_each(|sharing| sharing.roster.on_query(now));
-        self.is_queue_drained = Some(false);
     }
 
     /// Requeues all deliveries at once, even while messages are being stored. The channel then counts as lost.
@@ -487,13 +458,16 @@ impl<P> Consumer<P> {
         if self.end.is_some() {
             return self.poll_draining(tracker, now);
         }
+        if let Some(action) = self.poll_flow(tracker) {
+            return Some(action);
+        }
         if self.blockage.exists() {
             return self.poll_retry(now);
         }
         if self.overflow.is_some() {
             return None;
         }
-        if self.blockage.since.is_none() && self.healthy_at.take_if(|at| *at <= now).is_some() {
+        if self.blockage.since.is_none() && !self.is_full && self.healthy_at.take_if(|at| *at <= now).is_some() {
             self.was_full = false;
             return Some(Action::ReportHealthy);
         }
@@ -531,36 +505,36 @@ impl<P> Consumer<P> {
     }
 
     fn reason_to_end(&mut self, tracker: &mut DeliveryTracker, now: Moment) -> Option<CloseReason> {
+        if self.stops_at().is_some_and(|at| at <= now) {
+            return Some(CloseReason::Stopped);
+        }
         if self.stalled_at(tracker).is_some_and(|at| at <= now) {
-            // A channel with a lowered prefetch can be blocked for this long, which is no fault of the destination.
+            // A route that is blocked for this long must not blame its destination.
             return self.blockage.give_up().or(Some(CloseReason::Stalled));
         }
         if self.is_reopening && tracker.is_settled(self.channel) {
             return Some(CloseReason::Reopened);
         }
         if !self.blockage.exists() && self.overflow.is_none() {
-            let at_once = self.sharing.is_some() && self.is_queue_drained == Some(true);
-            let shrinks = self.window.as_mut()?.wants_to_shrink(at_once, now) && self.may_shrink(tracker);
-            let window = self.window.as_ref()?;
-            let widened = tracker.take_stall(self.channel).and_then(|stall| window.widened(stall));
-            return widened.or(shrinks.then_some(window.limits.base)).map(CloseReason::Resized);
+            let has_ended = self.flow == Flow::Cancelled && self.backlog.deliveries.is_empty();
+            return (has_ended && tracker.is_settled(self.channel)).then_some(CloseReason::Cancelled);
         }
         if !self.blockage.exists() {
             // Closing earlier would discard what is stored, and the route would fetch the same messages again and again.
-            let OverflowedDeliveries { queue, deliveries, bytes } =
+            let OverflowedDeliveries { deliveries, bytes } =
                 self.overflow.as_ref().filter(|_| self.storing == 0 && !self.is_taking_over())?;
-            let shortfall = DroppedDeliveries { queue: *queue, count: deliveries.len(), bytes: *bytes };
-            return tracker.is_settled(self.channel).then_some(CloseReason::Overflow(shortfall));
+            let dropped = DroppedDeliveries { count: deliveries.len(), bytes: *bytes };
+            return tracker.is_settled(self.channel).then_some(CloseReason::Overflow(dropped));
         }
         let has_just_failed = self.storing == 0 && self.blockage.retry_at.is_none();
         if !has_just_failed {
             return None;
         }
         let blocked_for = now.saturating_since(*self.blockage.since.get_or_insert(now));
-        let queue = self.blockage.failed.values().next().map(|first| first.queue);
-        if blocked_for < self.options.blocked_timeout {
-            if blocked_for >= OVERFLOW_TIMEOUT && self.backlog.bytes >= MAX_BACKLOG_BYTES {
-                self.begin_overflow(queue);
+        if blocked_for < self.extended(self.options.blocked_timeout, tracker) {
+            let may_overflow = blocked_for >= self.extended(OVERFLOW_TIMEOUT, tracker).min(MAX_ACK_DELAY);
+            if may_overflow && self.backlog.bytes >= MAX_BACKLOG_BYTES {
+                self.begin_overflow();
             }
             return None;
         }
@@ -569,16 +543,8 @@ impl<P> Consumer<P> {
         self.blockage.give_up()
     }
 
-    /// Whether a new channel would return nothing, and no other consumer may have the large window.
-    fn may_shrink(&self, tracker: &mut DeliveryTracker) -> bool {
-        let has_all = !self.may_have_redeliveries(tracker) && self.sharing.as_ref().is_none_or(Sharing::is_active);
-        let is_alone = self.sharing.as_ref().is_none_or(|sharing| !sharing.roster.has_active_peer());
-        let holds_nothing = self.backlog.deliveries.is_empty() && tracker.is_settled(self.channel);
-        holds_nothing && is_alone && self.is_queue_drained.unwrap_or(has_all)
-    }
-
-    fn begin_overflow(&mut self, queue: Option<QueueId>) {
-        let overflow = self.overflow.insert(OverflowedDeliveries { queue, deliveries: Vec::new(), bytes: 0 });
+    fn begin_overflow(&mut self) {
+        let overflow = self.overflow.get_or_insert_default();
         for (delivery, identity, _) in self.backlog.deliveries.drain(..) {
             overflow.push(delivery, identity);
         }
@@ -608,7 +574,8 @@ impl<P> Consumer<P> {
             end,
             CloseReason::Lost(_) | CloseReason::Unreachable(_) | CloseReason::Stalled | CloseReason::Overflow(_)
         );
-        self.end = Some((end, if can_complete { now + self.options.drain_timeout } else { now }));
+        let deadline = self.stop_requested_at.unwrap_or(now) + self.options.drain_timeout;
+        self.end = Some((end, if can_complete { deadline } else { now }));
         tracker.drain_channel(self.channel);
     }
 
@@ -619,7 +586,10 @@ impl<P> Consumer<P> {
         if self.storing > 0 {
             return None;
         }
-        if !self.has_discarded && self.tally.highest_returns >= Attempt::MANY_RETURNS {
+        if !self.has_discarded && self.flow != Flow::Open {
+            // Discarding them would only make room to fetch them again, at the cost of a return.
+            tracker.settle_stored(self.channel, now);
+        } else if !self.has_discarded && self.tally.highest_returns >= Attempt::MANY_RETURNS {
             // Keeps the stored messages that are due, also if no channel lasts until the next tick.
             tracker.on_tick(now);
         }

@@ -15,12 +15,11 @@ use connector_api::{Connector, Fault, FaultKind, Inlet, Status};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use self::burst::StoreCompletion;
 pub(crate) use self::factory::ConsumerFactory;
 use self::signing::Packet;
 use self::unsendable::UnsendableDeliveries;
 use super::consumer::{CloseReason, ConsumerOptions, Event, PreparedMessage, Rivals, TranslationJob};
-use super::gate::{Gate, Hold, no_acknowledgment};
+use super::gate::{Gate, History, Hold, no_acknowledgment};
 use super::sharing::Sharing;
 use super::sharing::ledger_link::{LedgerClient, LedgerLink};
 use super::sharing::resending::TakeoverSession;
@@ -75,13 +74,14 @@ enum OpenChannel {
 /// What a route carries from one channel to the next.
 struct RouteRun {
     gate: Gate,
+    /// The gate's history, as it was last written.
+    saved: History,
     rivals: Rivals,
     /// The session of the gate's unfinished takeover.
     takeover: Option<TakeoverSession>,
     /// These are as the gate has last seen them.
     connection: watch::Receiver<Status>,
     reloads: u64,
-    prefetch: u16,
 }
 
 impl ConsumerTask {
@@ -93,7 +93,7 @@ impl ConsumerTask {
         self.fixed_queue().into_iter().for_each(|queue| self.note_queue(queue));
         self.services.states.set(name, RouteState::Waiting);
         self.route.counters.wait.begin(Some(Awaited::Answer), self.services.clock.now());
-        if let Some(gate) = unless_stopped(&mut stop, self.load_gate()).await {
+        if let Some(saved) = unless_stopped(&mut stop, self.load_history()).await {
             // After a power failure, the broker still has the consumer of the last run.
             let doubt = if self.services.store.follows_crash() { self.dead_consumer_timeout() } else { CLEANUP_TIME };
             let mut run = RouteRun {
@@ -102,14 +102,17 @@ impl ConsumerTask {
                 connection: self.connector.inlet_status(),
                 // A route that begins after the start does so because of a reload, which has to end its pause.
                 reloads: 0,
-                prefetch: gate.full_prefetch(),
-                gate,
+                gate: self.gate(saved.clone()),
+                saved,
             };
             let mut has_broker_failed = false;
             while let Some(channel) = unless_stopped(&mut stop, Box::pin(self.open(&mut run, has_broker_failed))).await
             {
                 has_broker_failed = self.consume(channel, &mut run, stop.clone()).await;
             }
+            // The stop may have come while it waited for the broker to accept its consumer.
+            run.gate.on_not_consumed();
+            self.save_changes(&mut run);
         }
         self.deliveries.with(|tracker, now| tracker.on_route_stopped(source, now));
         *self.route.sharing.view() = SharingView::default();
@@ -130,22 +133,26 @@ impl ConsumerTask {
                 }
             }
             let Some(inspection) = run.gate.poll(clock.now()) else { continue };
-            let conditions = self.inspect(inspection).await;
-            self.on_inspected(conditions, run, None);
+            let obstacle = self.inspect(inspection).await;
+            self.on_inspected(obstacle, run, None);
             if let Some(hold) = run.gate.hold() {
                 let awaited = if matches!(hold, Hold::OtherRoute) { Awaited::Ledger } else { Awaited::Answer };
                 self.route.counters.wait.note(Some(awaited), self.route.counters.wait.read().progress, clock.now());
             }
             // A route that waits asks too, also because a connector connects only for a request.
-            let unconsumed = self.ask_broker(has_broker_failed, self.count(&mut run.gate)).await;
+            if run.gate.hold().is_some() || run.gate.history().has_returns() {
+                let counts = self.connector.queue_counts(&self.route.config.name, &self.route.config.from.queue);
+                run.gate.on_counts(self.ask_broker(has_broker_failed, counts).await);
+            }
             if run.gate.hold().is_some() {
                 continue;
             }
-            match self.ask_broker(has_broker_failed, self.subscribe(self.take(run, unconsumed, None))).await {
+            match self.ask_broker(has_broker_failed, self.subscribe(run)).await {
                 Ok(inlet) => return OpenChannel::Alone(inlet),
                 Err(fault) => {
                     self.fail(fault.clone());
-                    run.gate.on_not_consumed(fault, clock.now());
+                    run.gate.on_not_consumed();
+                    run.gate.on_obstacle(fault, clock.now());
                 }
             }
         }
@@ -164,7 +171,7 @@ impl ConsumerTask {
             Err(why) => why.into_fault(),
         };
         // Boxed, so that its size does not add to the future of every other message.
-        match Box::pin(self.unsendable.refuse(&job.message, &fault)).await {
+        match Box::pin(self.unsendable.refuse(&job, &fault)).await {
             Ok(()) => Event::Invalid(job.number, fault.reveal().reason.clone()),
             Err(why) => self.defer(job, why),
         }
@@ -214,14 +221,14 @@ impl ConsumerTask {
         request.await
     }
 
-    fn options(&self, prefetch: u16, has_round_trips: bool) -> ConsumerOptions {
+    fn options(&self, has_round_trips: bool) -> ConsumerOptions {
         let from = &self.route.config.from;
         ConsumerOptions {
             channel: ChannelOptions {
                 source: self.fingerprinter.source(),
                 former_source: self.fingerprinter.former_source(),
                 settle_after: self.route.settle_after(),
-                prefetch,
+                prefetch: from.prefetch,
                 has_round_trips,
                 is_shared: self.route.ledger().is_some(),
             },
@@ -266,14 +273,10 @@ impl ConsumerTask {
         }
     }
 
-    fn on_completion(&self, completion: StoreCompletion) -> Event<Packet> {
-        let (prepared_message, error) = match completion {
-            Ok((count, bytes)) => return Event::Stored { count, bytes },
-            Err(failure) => *failure,
-        };
+    fn on_store_failed(&self, prepared_message: PreparedMessage<Packet>, error: &StoreError) -> Event<Packet> {
         self.route.counters.held();
-        if error != StoreError::Interrupted {
-            self.fail(store_fault(&error));
+        if *error != StoreError::Interrupted {
+            self.fail(store_fault(error));
         }
         Event::StoreFailed(prepared_message)
     }

@@ -220,7 +220,7 @@ impl Preparer {
         Ok((message, packet))
     }
 
-    /// Refuses a packet that would not fit even into an empty queue, and would therefore block the route for ever.
+    /// Refuses a packet that would not fit even into an empty queue.
     fn check_size(&self, size: usize) -> Result<(), ProtectError> {
         let quotas = [("to.quota", self.route.config.to.quota), ("[store] quota", self.parts.services.store.quota())];
         match quotas.into_iter().find(|(_, quota)| size as u64 > *quota) {

@@ -316,7 +316,7 @@ impl OutgoingSender {
     /// Processes this session acknowledgment and all others that have already arrived.
     async fn on_acknowledged(&mut self, first: u64, session: &mut Session) {
         let (context, peer) = (&self.context, session.session_handle.peer());
-        let (now, mut positions) = (context.clock.now(), Vec::new());
+        let (now, mut positions, mut received) = (context.clock.now(), Vec::new(), Vec::new());
         let tokens = std::iter::successors(Some(first), |_| session.acknowledgments.try_recv().ok());
         for ticket in tokens.filter_map(|token| self.transmitter.on_acknowledged(token)) {
             self.queue.log_sent(ticket.id, peer, now - ticket.sent_at);
@@ -328,8 +328,11 @@ impl OutgoingSender {
                         .add(ticket.position, async move { system_queues.journal(queue, ticket.position).await });
                     context.outgoing.count_sent(&self.queue, 1);
                 }
-                AfterAck::AwaitOrderAck => {}
+                AfterAck::AwaitOrderAck => received.push((self.queue.id, ticket.position)),
             }
+        }
+        if !received.is_empty() {
+            context.deliveries.with(|tracker, now| received.into_iter().for_each(|row| tracker.on_received(row, now)));
         }
         self.queue.note_use(now);
         self.queue.state.works(peer);

@@ -497,7 +497,7 @@ impl Transmitter {
     ) -> Action {
         let position = stored.position;
         let is_journaled = message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL);
-        let source = context.tracker.on_sent((self.queue, position), context.now);
+        let source = context.tracker.on_sent((self.queue, position));
         let disposal = match place {
             Some(_) => {
                 let awaits_final = is_journaled || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL);

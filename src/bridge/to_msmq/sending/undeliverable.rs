@@ -12,8 +12,9 @@ use futures_util::future::join_all;
 use super::SenderContext;
 use super::sender::{OutgoingSender, READ_BYTES, TICK};
 use super::transmitter::{MAX_IN_FLIGHT, Undeliverable};
+use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
-use crate::bridge::services::queue_names::PREFIX;
+use crate::bridge::services::queue_names::{DEAD_LETTERS, PREFIX, TRANSACTIONAL_DEAD_LETTERS};
 use crate::bridge::services::stored::{deadline, read_packet};
 use crate::bridge::tracking::deliveries::tracker::{SendOutcome, SendPermission};
 use crate::bridge::tracking::queues::outgoing::NO_CALLED_ADDRESS;
@@ -217,7 +218,11 @@ impl SenderContext {
         let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
         // A failure of the store also fails the removal, which reports it.
         let route = self.store.route_of(queue.id, position).unwrap_or_default();
-        let result = if keep {
+        let is_kept_already = self.deliveries.with(|tracker, _| tracker.would_reject_again((queue.id, position)));
+        let result = if keep && is_kept_already {
+            let kept_in = if is_transactional { TRANSACTIONAL_DEAD_LETTERS } else { DEAD_LETTERS };
+            self.store.remove(queue.id, vec![position]).await.map(|()| Some(kept_in))
+        } else if keep {
             let why = SetAside {
                 origin: format!("{PREFIX}{origin}"),
                 class: class.0,
@@ -234,7 +239,9 @@ impl SenderContext {
         match &result {
             Ok(kept_in) => {
                 let replay = kept_in.map(|name| self.system_queues.replay.of(route.as_deref(), name));
-                if keep {
+                if keep && is_kept_already {
+                    self.balances.withdrawn(Account::Queue(queue.id), 1);
+                } else if keep {
                     self.balances.kept(self.balances.failed(queue.id, route.as_deref()), 1);
                 } else {
                     let identity = message.as_deref().map(MessageIdentity::of).unwrap_or_default();

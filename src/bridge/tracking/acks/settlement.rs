@@ -59,6 +59,8 @@ struct AckedMessage {
     position: Position,
     bytes: usize,
     fate: FinalAckAction,
+    /// Whether it has become a dead letter before, and has come again from the broker's dead letters.
+    is_kept_already: bool,
     /// Present if the message is discarded.
     discarded: Option<MessageIdentity>,
     /// Read only for a message that has failed.
@@ -252,6 +254,7 @@ impl AckReceiver {
     ) -> Result<Option<AckedMessage>, StoreError> {
         let Some(arrival) = queue.sequence().arrival(body.sequence_id, body.sequence_number) else { return Ok(None) };
         let position = Position::of_lowest_priority(arrival);
+        let is_rejected_again = self.deliveries.with(|tracker, _| tracker.would_reject_again((queue.id, position)));
         for queue in [Some(queue.id), queue.sent_queue.get().copied()].into_iter().flatten() {
             if let Some(stored) = self.store.message(queue, position)? {
                 let message = read_packet(&stored.frame).ok();
@@ -262,7 +265,8 @@ impl AckReceiver {
                     let fate = FinalAckAction::of(&message, class);
                     let is_discarded = fate == FinalAckAction::Removed && class != MessageClass::ACK_RECEIVE;
                     let discarded = is_discarded.then(|| MessageIdentity::of(&message));
-                    AckedMessage { queue, position, bytes: stored.frame.len(), fate, discarded, route }
+                    let is_kept_already = fate == FinalAckAction::DeadLetter && is_rejected_again;
+                    AckedMessage { queue, position, bytes: stored.frame.len(), fate, is_kept_already, discarded, route }
                 }));
             }
         }
@@ -351,6 +355,7 @@ impl AckReceiver {
         let account = || self.balances.failed(queue, route);
         match &subject.discarded {
             Some(message) => self.balances.discard(account(), route, message, DiscardReason::RefusedByDestination),
+            None if subject.is_kept_already => self.balances.withdrawn(Account::Queue(queue), 1),
             None if subject.fate == FinalAckAction::DeadLetter => self.balances.kept(account(), 1),
             None => self.balances.delivered(Account::Queue(queue), 1),
         }
@@ -365,6 +370,9 @@ impl AckReceiver {
         match subject.fate {
             FinalAckAction::Removed => self.store.remove(subject.queue, vec![subject.position]).await,
             FinalAckAction::Journaled => self.system_queues.journal(subject.queue, subject.position).await,
+            FinalAckAction::DeadLetter if subject.is_kept_already => {
+                self.store.remove(subject.queue, vec![subject.position]).await
+            }
             FinalAckAction::DeadLetter => {
                 let why = self.refusal(queue, class);
                 let row = (subject.queue, subject.position);

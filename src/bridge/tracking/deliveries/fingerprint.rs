@@ -3,7 +3,9 @@
 use connector_api::{Headers, IncomingMessage, Value};
 use ring::digest::{Context, SHA256};
 
+use super::deaths;
 use crate::config::{Destination, ReturnRoute};
+use crate::store::BrokerMessageKey;
 
 /// The header that a bridge sets on a message it may have published before.
 const REPUBLISHED: &str = "msmq-redelivered";
@@ -33,6 +35,8 @@ pub(crate) struct Attempt {
     pub(crate) returns: u32,
     /// The low bits of the number that Service Bus gives each message of a queue.
     pub(crate) serial: Option<u32>,
+    /// Whether it was rejected from this queue before, and has come back through the broker's dead letters.
+    pub(crate) was_rejected: bool,
 }
 
 impl Attempt {
@@ -81,8 +85,9 @@ impl Source {
 }
 
 /// Computes the identities of one route's deliveries. Fingerprints are stored, so the encoding must not change.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Fingerprinter {
+    queue_name: String,
     queue: u64,
     source: Source,
     former_source: Source,
@@ -99,7 +104,7 @@ impl Fingerprinter {
             | hash(&[queue, &destination]) & Source::DESTINATION
             | ledger.map_or(0, |name| (hash(&[name]) & Source::LEDGER).max(1));
         let former_source = Source(hash(&[connector, queue, &destination]));
-        Self { queue: hash(&[queue]), source: Source(source), former_source }
+        Self { queue_name: queue.clone(), queue: hash(&[queue]), source: Source(source), former_source }
     }
 
     pub(crate) const fn source(&self) -> Source {
@@ -117,8 +122,16 @@ impl Fingerprinter {
     }
 
     /// Returns a fingerprint that differs for every connector and destination. Version 0.2 has recorded these.
-    pub(crate) fn of_route(&self, message: &IncomingMessage) -> [u8; 16] {
+    fn of_route(&self, message: &IncomingMessage) -> [u8; 16] {
         fingerprint(self.former_source.0, message)
+    }
+
+    /// Returns the key by which the bridge keeps one copy of a delivery that it rejects, however often that comes.
+    pub(crate) fn key_of_rejected(&self, message: &IncomingMessage) -> BrokerMessageKey {
+        // Without an id, a redelivery may be another message with the same content.
+        let is_redelivery = message.redelivered && has_id(message);
+        let may_be_repeated = is_redelivery || deaths::rejection(message, &self.queue_name).is_some();
+        BrokerMessageKey { key: self.of_route(&deaths::original(message, &self.queue_name)), may_be_repeated }
     }
 
     /// `has_former_records` is whether the tracker has records of [`Self::former_source`].
@@ -138,6 +151,7 @@ impl Fingerprinter {
             // A first delivery has the header only if its publisher has copied it from another message.
             returns: number("x-delivery-count").filter(|_| message.redelivered).unwrap_or(0),
             serial: number("x-opt-sequence-number"),
+            was_rejected: deaths::rejection(message, &self.queue_name).is_some(),
         };
         let republished = message.headers.get(REPUBLISHED) == Some(&Value::Bool(true));
         let may_be_repeat = republished || attempt.redelivered != Some(false);
@@ -145,11 +159,15 @@ impl Fingerprinter {
             fingerprint: fingerprint(self.queue, message),
             former_fingerprint: (has_former_records && may_be_repeat).then(|| self.of_route(message)),
             priority: message.priority.unwrap_or(0),
-            has_id: message.message_id.as_ref().is_some_and(|id| !id.is_empty()),
+            has_id: has_id(message),
             republished,
             attempt,
         }
     }
+}
+
+fn has_id(message: &IncomingMessage) -> bool {
+    message.message_id.as_ref().is_some_and(|id| !id.is_empty())
 }
 
 fn fingerprint(salt: u64, message: &IncomingMessage) -> [u8; 16] {

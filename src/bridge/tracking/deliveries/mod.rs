@@ -1,5 +1,6 @@
 //! Deliveries from brokers whose messages go to MSMQ. [`DeliveryTracker`] decides; [`Deliveries`] shares it and does its I/O.
 
+mod deaths;
 mod fingerprint;
 pub(crate) mod ledger;
 pub(crate) mod tracker;

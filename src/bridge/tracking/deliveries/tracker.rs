@@ -18,7 +18,6 @@ mod retention;
 mod sending;
 mod settling;
 mod sharing;
-mod stall;
 #[cfg(test)]
 mod tests;
 
@@ -32,8 +31,6 @@ use self::restoring::Restoring;
 pub(crate) use self::sending::{SendOutcome, SendPermission};
 use self::settling::RoundTrip;
 pub(crate) use self::sharing::LedgerQueue;
-pub(crate) use self::stall::Stall;
-use self::stall::StallMeter;
 use super::{Attempt, Source};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
@@ -74,7 +71,7 @@ pub(crate) enum Action {
     Commit(DeliveryUpdate),
     /// Wake the senders and consumers that are waiting for the tracker.
     Wake,
-    /// Wake a channel's consumer, which has to make a round trip, append to the shared ledger or examine a stall.
+    /// Wake a channel's consumer, which has to make a round trip or append to the shared ledger.
     WakeConsumer(ChannelId),
     /// Log that this many rows of the queue were discarded, because the shared ledger leaves them to another bridge.
     ReportDiscarded(QueueId, usize),
@@ -168,7 +165,10 @@ struct Channel {
     to_append: LedgerQueue,
     is_draining: bool,
     progress_at: Moment,
-    stall: StallMeter,
+    /// The settlements that must not reach the broker yet. `None` while they may.
+    held: Option<Vec<Action>>,
+    /// The last row whose delivery was settled before its order acknowledgment.
+    last_received: Option<RowKey>,
 }
 
 /// The state of one route, shared by all its channels.
@@ -350,22 +350,20 @@ impl DeliveryTracker {
             to_append: LedgerQueue::default(),
             is_draining: false,
             progress_at: now,
-            stall: StallMeter::default(),
+            held: None,
+            last_received: None,
         };
         self.channels.insert(id, channel);
         id
     }
 
-    /// Notes the prefetch with which a channel begins to consume. One with a shared ledger learns it only then.
-    pub(crate) fn set_prefetch(&mut self, id: ChannelId, prefetch: u16) {
-        let Some(channel) = self.channels.get_mut(&id) else { return };
-        channel.options.prefetch = prefetch;
-        let source = self.sources.entry(channel.options.source).or_default();
-        source.prefetch = source.prefetch.max(prefetch);
+    pub(crate) fn open_deliveries(&self, id: ChannelId) -> usize {
+        self.channels.get(&id).map_or(0, |channel| channel.open.len())
     }
 
     /// Stops sending a channel's messages.
     pub(crate) fn drain_channel(&mut self, id: ChannelId) {
+        self.hold_settlements(id, false);
         self.channels.entry(id).and_modify(|channel| channel.is_draining = true);
     }
 
@@ -382,12 +380,13 @@ impl DeliveryTracker {
         }
     }
 
-    /// Whether every delivery that was sent is settled. If not, [`Action::Wake`] follows.
+    /// Whether every message that was sent is acknowledged, and its delivery settled. If not, [`Action::Wake`] follows.
     pub(crate) fn is_drained(&mut self, id: ChannelId) -> bool {
         let Some(channel) = self.channels.get(&id) else { return true };
         let is_sent = |entry: &TrackerEntry| matches!(entry.row, RowState::Listing(_) | RowState::Sent(_));
         let is_drained = channel.settling.is_empty()
             && channel.withheld.is_none()
+            && channel.last_received.is_none_or(|row| !self.by_row.contains_key(&row))
             && !channel.open.values().any(|number| self.entry(*number).is_some_and(is_sent));
         self.has_waiters |= !is_drained;
         is_drained
@@ -398,6 +397,13 @@ impl DeliveryTracker {
         let is_settled = self.waiting_since(id).is_none();
         self.has_waiters |= !is_settled;
         is_settled
+    }
+
+    /// Like [`Self::is_settled`], but the last delivery may still be [withheld](settling).
+    pub(crate) fn is_finished(&mut self, id: ChannelId) -> bool {
+        let is_finished = self.channels.get(&id).is_none_or(|it| it.open.len() == usize::from(it.withheld.is_some()));
+        self.has_waiters |= !is_finished;
+        is_finished
     }
 
     /// Requeues a delivery that was not admitted, when its channel closes.
@@ -450,7 +456,11 @@ impl DeliveryTracker {
     /// Rejects a delivery that can't become an MSMQ message.
     pub(crate) fn reject(&mut self, number: EntryNumber, reason: &str) {
         if let Some(entry) = self.entries.get_mut(&number) {
-            self.actions.extend(entry.receipts.drain(..).map(|receipt| Action::Reject(receipt, reason.to_owned())));
+            let rejections = entry.receipts.drain(..).map(|receipt| Action::Reject(receipt, reason.to_owned()));
+            match entry.channel.and_then(|id| self.channels.get_mut(&id)?.held.as_mut()) {
+                Some(held) => held.extend(rejections),
+                None => self.actions.extend(rejections),
+            }
         }
         self.remove(number);
     }
@@ -509,6 +519,15 @@ impl DeliveryTracker {
             self.settle(number, now);
         }
         self.expire(now);
+    }
+
+    /// Makes the stored messages of a "safe" channel due at once.
+    pub(crate) fn settle_stored(&mut self, id: ChannelId, now: Moment) {
+        let Some(channel) = self.channels.get(&id).filter(|it| it.options.settle_after.is_some()) else { return };
+        let is_stored = |number: &EntryNumber| self.entry(*number).is_some_and(|it| it.row.key().is_some());
+        for number in channel.open.values().copied().filter(is_stored).collect::<Vec<_>>() {
+            self.settle(number, now);
+        }
     }
 
     fn entry(&self, number: EntryNumber) -> Option<&TrackerEntry> {

@@ -28,9 +28,12 @@ impl RefusedQueue {
         if self.quota == 0 { DiscardReason::KeepingOff } else { DiscardReason::QuotaFull }
     }
 
-    /// Creates the queue if it is to keep messages, so that the other methods do not block.
-    pub(crate) async fn create(&self) -> Result<(), StoreError> {
-        if self.quota == 0 { Ok(()) } else { self.store.queue_when_made(self.name).await.map(drop) }
+    /// Returns the queue and its quota, unless nothing is kept. Afterwards the other methods do not block.
+    pub(crate) async fn create(&self) -> Result<Option<(QueueId, u64)>, StoreError> {
+        if self.quota == 0 {
+            return Ok(None);
+        }
+        Ok(Some((self.store.queue_when_made(self.name).await?, self.quota)))
     }
 
     /// Returns the queue if it has room for this many bytes. The first call blocks for a store commit.

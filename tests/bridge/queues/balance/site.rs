@@ -7,7 +7,7 @@ use test_support::machine::FakeQueueManager;
 use test_support::wait::TIMEOUT;
 
 use super::audit::{Model, number_in};
-use super::steps::Step;
+use super::steps::{Step, UNSENDABLE};
 use crate::harness::orders_route::{ORDERS, orders, route};
 use crate::harness::setup::{Builder, RunningBridge, Setup};
 
@@ -96,9 +96,17 @@ impl Site {
         let deadline = Instant::now() + TIMEOUT;
         while let Err(why) = self.check_at_rest().and_then(|()| self.audit()) {
             assert!(Instant::now() < deadline, "{why}\n{}", self.describe());
+            if self.waits_for_operator() {
+                Box::pin(self.perform(Step::Purge(UNSENDABLE.to_owned()))).await;
+            }
             tokio::time::sleep(Duration::from_millis(25)).await;
         }
         self
+    }
+
+    fn waits_for_operator(&self) -> bool {
+        let mut reasons = self.running.report().return_routes.into_iter().filter_map(|route| route.reason);
+        self.running.depth(UNSENDABLE) > 0 && reasons.any(|reason| reason.contains("unsendable is full"))
     }
 
     pub(super) async fn stop(self) {

@@ -20,7 +20,7 @@ use crate::harness::sender::{connect, encoded, message_to, send_all};
 use crate::harness::setup::incoming;
 
 const REFUSED: &str = "system$;refused";
-const UNSENDABLE: &str = "system$;unsendable";
+pub(super) const UNSENDABLE: &str = "system$;unsendable";
 /// The time limit of the messages that have one, in seconds.
 const LIFETIME: u32 = 3600;
 
@@ -193,8 +193,8 @@ impl Site {
             let number = self.model.next_number();
             let size = if kind == Published::TooLarge { TOO_LARGE } else { 0 };
             let expiration = (kind == Published::ShortLived).then_some(u64::from(LIFETIME) * 1000);
-            if kind == Published::TooLarge {
-                self.model.refusable.insert(number, (UNSENDABLE, size));
+            if kind == Published::TooLarge && self.settings.refused_quota == 0 {
+                self.model.discardable.insert(number);
             }
             if expiration.is_some() && !route.keeps_dead_letters {
                 self.model.discardable.insert(number);

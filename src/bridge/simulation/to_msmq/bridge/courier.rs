@@ -6,6 +6,7 @@ use rand::RngExt;
 
 use super::{Intake, Io, Write};
 use crate::bridge::services::stored::read_packet;
+use crate::bridge::simulation::to_msmq::disk::body;
 use crate::bridge::simulation::to_msmq::number;
 use crate::bridge::to_msmq::sending::transmitter::{Action, AfterAck, PollContext, Transmission, Transmitter};
 use crate::bridge::tracking::acks::settlement::FinalAckAction;
@@ -125,7 +126,11 @@ impl Courier {
         let Some(session) = &mut self.session else { return };
         while let Some(token) = session.acknowledgments.pop_front_if(|_| io.world.turn()) {
             let ticket = self.transmitter.on_acknowledged(token).unwrap();
-            if ticket.disposal != AfterAck::AwaitOrderAck {
+            if ticket.disposal == AfterAck::AwaitOrderAck {
+                let row = io.disk.rows.get(&(self.queue, ticket.position));
+                io.world.audit.received[self.queue.0 as usize].extend(row.map(body));
+                io.tracker.on_received((self.queue, ticket.position), io.world.now);
+            } else {
                 io.writes.push_back(Write::Remove(
                     (self.queue, ticket.position),
                     SendOutcome::Delivered,

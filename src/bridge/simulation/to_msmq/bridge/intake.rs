@@ -10,12 +10,12 @@ use super::{Io, LedgerLink, Refusal, Route, Write};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::simulation::to_msmq::broker::place;
-use crate::bridge::simulation::to_msmq::disk::Disk;
-use crate::bridge::simulation::to_msmq::{BASE_PREFETCH, World, number};
+use crate::bridge::simulation::to_msmq::disk::{Disk, queue_of_gone_client};
+use crate::bridge::simulation::to_msmq::{World, number};
 use crate::bridge::to_msmq::consuming::consumer::{
-    Action, CloseReason, Consumer, ConsumerOptions, Event, PreparedMessage, TranslationJob, WindowLimits,
+    Action, CloseReason, Consumer, ConsumerOptions, Event, Flow, FlowAction, PreparedMessage, TranslationJob,
 };
-use crate::bridge::to_msmq::consuming::gate::{GateOptions, History, Hold, Prefetch};
+use crate::bridge::to_msmq::consuming::gate::{GateOptions, Hold};
 use crate::bridge::to_msmq::consuming::sharing::SharingAction;
 use crate::bridge::tracking::deliveries::Fingerprinter;
 use crate::bridge::tracking::deliveries::tracker::{ChannelOptions, DeliveryTracker};
@@ -25,6 +25,7 @@ use crate::mqqb::Moment;
 use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
 use crate::store::{DeliveryRecord, QueueId, RowKey, Stream};
 
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Intake {
     queue: QueueId,
     route: ReturnRoute,
@@ -33,8 +34,10 @@ pub(super) struct Intake {
     gate: RouteGate,
     /// `None` while it does not consume.
     channel: Option<u64>,
-    /// What the gate has returned for a subscription that has not begun yet.
-    subscribing: Option<(History, Prefetch)>,
+    /// Whether the gate has permitted a subscription that has not begun yet.
+    is_subscribing: bool,
+    /// The state that the inlet is to report, and the earliest time for that.
+    awaited_flow: Option<(Flow, Moment)>,
     /// Whether the broker has refused the channel, and the connection has lasted since.
     is_refused: bool,
     /// When a standby next asks for the queue's counts.
@@ -55,6 +58,7 @@ pub(super) struct Submission {
     record: DeliveryRecord,
     stream: Stream,
     row: Option<RowKey>,
+    is_full: bool,
 }
 
 impl Submission {
@@ -67,6 +71,7 @@ impl Submission {
                 self.record,
             );
         }
+        self.is_full = disk.is_at_quota(self.prepared_message.queue);
         if self.row.is_none() {
             self.stream.break_off();
         }
@@ -84,13 +89,8 @@ impl Intake {
         let World { scenario, now, .. } = *world;
         let fingerprinter = Fingerprinter::new(&route, options.ledger.as_deref());
         tracker.on_route_started(fingerprinter.source(), now);
-        let fixed = WindowLimits { base: scenario.prefetch, quota: disk.quota };
-        // A window may fill a sixteenth of the quota, and a delivery has about 48 bytes.
-        let growing = |prefetch| WindowLimits { base: BASE_PREFETCH, quota: 16 * 48 * u64::from(prefetch) };
         let gate_options = GateOptions {
             source: fingerprinter.source(),
-            limits: scenario.raised_prefetch.map_or(fixed, growing),
-            adapts_prefetch: scenario.raised_prefetch.is_some(),
             is_confirmed: scenario.settle_after.is_none(),
             jitter: world.rng.random(),
         };
@@ -101,7 +101,8 @@ impl Intake {
             fingerprinter,
             gate: RouteGate::load(queue, gate_options, disk, world),
             channel: None,
-            subscribing: None,
+            is_subscribing: false,
+            awaited_flow: None,
             is_refused: false,
             asks_at: now,
             unfinished: None,
@@ -144,7 +145,8 @@ impl Intake {
     pub(super) fn close(&mut self, world: &mut World) {
         self.cut_channel(world);
         self.channel = None;
-        self.subscribing = None;
+        self.is_subscribing = false;
+        self.awaited_flow = None;
         if let Some(link) = self.link.take() {
             link.close(world);
         }
@@ -170,12 +172,19 @@ impl Intake {
         }
     }
 
-    pub(super) fn on_committed(&mut self, Submission { prepared_message, row, .. }: Submission, io: &mut Io<'_>) {
+    pub(super) fn on_committed(
+        &mut self,
+        Submission { prepared_message, row, is_full, .. }: Submission,
+        io: &mut Io<'_>,
+    ) {
         let event = if let Some(row) = row {
             io.tracker.on_stored(prepared_message.number, row, io.world.now);
+            if is_full {
+                self.gate.gate.on_full(io.world.scenario.has_replies.then_some(row.0), io.world.now);
+                self.consumer.as_mut().unwrap().set_full(true, io.world.now);
+            }
             Event::Stored { count: 1, bytes: prepared_message.bytes }
         } else {
-            io.world.audit.was_full = true;
             Event::StoreFailed(prepared_message)
         };
         self.consumer.as_mut().unwrap().handle(event, io.tracker, io.world.now);
@@ -195,7 +204,9 @@ impl Intake {
         let Some(mut consumer) = self.consumer.take() else { return };
         if self.channel.is_some_and(|channel| !io.world.broker.seems_open(channel)) {
             let fault = connector_api::Fault::unclassified("cut");
-            self.gate.gate.on_inlet_failed(&fault, std::mem::take(&mut self.is_refused), consumer.tally(), now);
+            if consumer.is_refusal(&fault, std::mem::take(&mut self.is_refused)) {
+                self.gate.gate.on_not_consumed();
+            }
             consumer.handle(Event::ChannelLost(fault), io.tracker, now);
         } else if is_unreachable && !consumer.is_draining() {
             consumer.handle(
@@ -209,6 +220,9 @@ impl Intake {
         loop {
             let action = consumer.poll(io.tracker, now);
             io.run_tracker();
+            if action.is_none() {
+                self.gate.gate.observe(&consumer.observation(io.tracker), now);
+            }
             if let Some(Action::Prepare(job)) = &action {
                 io.world.audit.taken_as_new[self.queue.0 as usize].insert(place(&job.message));
                 io.world.audit.reported[self.queue.0 as usize]
@@ -241,7 +255,8 @@ impl Intake {
                     self.link.as_mut().unwrap().resend(message, position, now);
                 }
                 Some(Action::RoundTrip) => io.world.broker.begin_round_trip(self.channel()),
-                Some(Action::Sharing(SharingAction::Subscribe)) => self.subscribe(&mut consumer, io),
+                Some(Action::Flow(action)) => self.change_flow(action, io.world),
+                Some(Action::Sharing(SharingAction::Subscribe)) => self.subscribe(&consumer, io),
                 Some(Action::Sharing(SharingAction::Verify(_))) if !io.world.broker.works(self.channel()) => {}
                 Some(Action::Sharing(action)) => {
                     if consumer.sharing().is_some_and(|sharing| sharing.must_leave(io.disk.stamp())) {
@@ -252,8 +267,8 @@ impl Intake {
                 Some(Action::ReportRepeat(_)) => {}
                 Some(Action::ReportHealthy) => self.gate.gate.on_healthy(),
                 Some(Action::Close(reason)) => return self.end(consumer, reason, io),
-                None if self.gate.gate.observe(&consumer.observation(io.tracker), now) => {
-                    consumer.handle(Event::Reopen, io.tracker, now);
+                None if let Some(flow) = self.reached_flow(io.world) => {
+                    consumer.handle(Event::Flow(flow), io.tracker, now)
                 }
                 None if io.world.broker.take_answer(self.channel()) => {
                     consumer.handle(Event::RoundTrip, io.tracker, now);
@@ -273,6 +288,35 @@ impl Intake {
         self.consumer = Some(consumer);
     }
 
+    fn change_flow(&mut self, action: FlowAction, World { scenario, broker, now, .. }: &World) {
+        self.awaited_flow = match action {
+            FlowAction::Pause if scenario.has_credit => {
+                broker.set_credit(self.channel(), false);
+                Some((Flow::WithoutCredit, *now))
+            }
+            FlowAction::Pause => Some((Flow::WindowArrived, *now + Duration::from_secs(1))),
+            FlowAction::Resume => {
+                broker.set_credit(self.channel(), true);
+                None
+            }
+            FlowAction::Cancel => {
+                broker.cancel(self.channel());
+                Some((Flow::Cancelled, *now))
+            }
+        };
+    }
+
+    fn reached_flow(&mut self, World { scenario, broker, audit, now, .. }: &mut World) -> Option<Flow> {
+        let channel = self.channel();
+        let is_reached = |(flow, at): &mut (Flow, Moment)| match flow {
+            _ if *now < *at => false,
+            Flow::WindowArrived => scenario.flaws.cancels_at_once || broker.has_window_arrived(channel, audit),
+            Flow::Cancelled => broker.is_cancelled(channel),
+            _ => true,
+        };
+        self.awaited_flow.take_if(is_reached).map(|(flow, _)| flow)
+    }
+
     /// Runs the gate's inspections, and lets a standby look for its turn.
     fn consult_gate(&mut self, consumer: &mut Consumer<Box<UserMessage>>, io: &mut Io<'_>) {
         let queue = self.queue.0 as usize;
@@ -281,52 +325,42 @@ impl Intake {
         let is_answered = self.unfinished.as_ref().is_some_and(|session| session.is_answered(queue, io.world));
         let may_consume = self.gate.inspect(consumer.sharing().as_deref(), is_answered, io);
         self.unfinished.take_if(|_| self.gate.gate.takeover().is_none());
-        if let Some(taken) = self.subscribing.take() {
-            return self.open_channel(taken, consumer, io);
+        if std::mem::take(&mut self.is_subscribing) {
+            return self.open_channel(consumer, io);
+        }
+        if self.channel.is_some() {
+            return consumer.set_full(!may_consume, now);
         }
         if !may_consume || consumer.is_draining() || now < self.asks_at {
             return;
         }
         self.asks_at = now + Duration::from_secs(1);
-        consumer.on_question(now);
-        if let Some(channel) = self.channel {
-            // The answer comes through the channel, behind its deliveries.
-            if io.world.broker.works(channel) && !io.world.broker.is_sending(queue) {
-                consumer.on_counts(Some(io.world.broker.counts(queue)));
-            }
-            return;
-        }
         let Some(sharing) = consumer.sharing().filter(|_| io.world.scenario.takes_turns) else {
             return self.subscribe(consumer, io);
         };
+        sharing.roster.on_query(now);
         sharing.roster.on_counts(Some(io.world.broker.counts(queue)), Duration::from_mins(1), now);
     }
 
-    fn subscribe(&mut self, consumer: &mut Consumer<Box<UserMessage>>, io: &Io<'_>) {
+    fn subscribe(&mut self, consumer: &Consumer<Box<UserMessage>>, io: &Io<'_>) {
         if !consumer.is_draining() {
-            self.subscribing = Some(self.gate.take(consumer.sharing().as_deref(), io));
+            self.gate.take(io);
+            self.is_subscribing = true;
         }
     }
 
-    fn open_channel(
-        &mut self,
-        (history, prefetch): (History, Prefetch),
-        consumer: &mut Consumer<Box<UserMessage>>,
-        io: &mut Io<'_>,
-    ) {
-        self.gate.save(history, io);
-        let Io { world, tracker, .. } = io;
-        let channel = *self.channel.insert(world.broker.open(self.queue.0 as usize, prefetch.count));
+    fn open_channel(&mut self, consumer: &mut Consumer<Box<UserMessage>>, io: &mut Io<'_>) {
+        self.gate.save(io);
+        let world = &mut *io.world;
+        let channel = *self.channel.insert(world.broker.open(self.queue.0 as usize, world.scenario.prefetch));
         self.is_refused = world.broker.refuses_consumers;
         if self.is_refused {
             world.broker.cut(channel, &mut world.audit);
         }
-        consumer.on_subscribed(self.gate.gate.subscription(), tracker, world.now);
+        consumer.on_subscribed(world.now);
     }
 
     fn end(&mut self, mut consumer: Consumer<Box<UserMessage>>, reason: CloseReason, io: &mut Io<'_>) {
-        let is_resized = matches!(reason, CloseReason::Resized(_)) && io.world.broker.works(self.channel());
-        io.world.audit.prefetch_changes += usize::from(is_resized);
         if io.world.broker.works(self.channel()) {
             io.world.broker.serve(self.channel(), usize::MAX, &mut io.world.audit);
             io.tracker.on_close_confirmed(consumer.channel(), self.fingerprinter.source());
@@ -337,15 +371,13 @@ impl Intake {
         self.unfinished = session.filter(|_| self.gate.gate.takeover().is_some());
         self.close(io.world);
         if let Some(sharing) = consumer.sharing() {
-            let fits = io.world.broker.counts(self.queue.0 as usize).ready <= BASE_PREFETCH.into();
-            io.world.streams[self.queue.0 as usize].append(0, sharing.farewell(is_resized && fits));
+            io.world.streams[self.queue.0 as usize].append(0, sharing.farewell());
         }
     }
 
     fn open(&mut self, io: &mut Io<'_>) {
         let source = self.fingerprinter.source();
         let mut sharing = None;
-        let mut taken = None;
         if self.gate.gate.deadline().is_some_and(|at| io.world.now < at) {
             return;
         }
@@ -353,9 +385,10 @@ impl Intake {
             if !self.gate.inspect(None, false, io) {
                 return;
             }
-            taken = Some(self.gate.take(None, io));
+            self.gate.take(io);
         } else {
-            let link = self.link.get_or_insert_with(|| LedgerLink::open(self.queue.0 as usize, self.fingerprinter, io));
+            let link =
+                self.link.get_or_insert_with(|| LedgerLink::open(self.queue.0 as usize, &self.fingerprinter, io));
             let Some(state) = link.catch_up(io.world) else { return };
             assert!(io.tracker.check_ledger(source, state.ledger()));
             if state.is_stamp_taken() {
@@ -370,7 +403,7 @@ impl Intake {
                 source,
                 former_source: self.fingerprinter.former_source(),
                 settle_after,
-                prefetch: self.gate.gate.full_prefetch(),
+                prefetch: io.world.scenario.prefetch,
                 has_round_trips: true,
                 is_shared: sharing.is_some(),
             },
@@ -379,8 +412,8 @@ impl Intake {
             jitter: io.world.rng.random(),
         };
         let mut consumer = Consumer::new(options, sharing, io.tracker, io.world.now);
-        if let Some(taken) = taken {
-            self.open_channel(taken, &mut consumer, io);
+        if self.options.ledger.is_none() {
+            self.open_channel(&mut consumer, io);
         }
         self.consumer = Some(consumer);
         let copies = io.tracker.take_copies();
@@ -400,9 +433,10 @@ impl Intake {
         {
             (message.user.source_queue_manager, message.user.message_id) = (fresh.source, fresh.ordinal);
         }
+        let is_gone = io.world.for_gone_client.contains(&number(&job.message.body));
         PreparedMessage {
             number: job.number,
-            queue: self.queue,
+            queue: if is_gone { queue_of_gone_client(self.queue.0 as usize) } else { self.queue },
             bytes: io.world.scenario.size(number(&job.message.body)) as usize,
             content: Box::new(message),
         }
@@ -419,9 +453,17 @@ impl Intake {
     }
 
     fn store(&self, prepared_message: PreparedMessage<Box<UserMessage>>, io: &mut Io<'_>) {
-        let record = io.tracker.on_storing(prepared_message.number, self.queue, prepared_message.content.id()).unwrap();
+        let PreparedMessage { number, queue, ref content, .. } = prepared_message;
+        let record = io.tracker.on_storing(number, queue, content.id()).unwrap();
         let marks = if self.options.keep_expired { AuthenticationFlags::KEEP_EXPIRED } else { 0 };
         let stream = self.stream.clone();
-        io.writes.push_back(Write::Store(Submission { prepared_message, marks, record, stream, row: None }));
+        io.writes.push_back(Write::Store(Submission {
+            prepared_message,
+            marks,
+            record,
+            stream,
+            row: None,
+            is_full: false,
+        }));
     }
 }

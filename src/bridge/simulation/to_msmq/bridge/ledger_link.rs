@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use rand::RngExt;
 
 use super::Io;
-use crate::bridge::simulation::to_msmq::{BASE_PREFETCH, World, number};
+use crate::bridge::simulation::to_msmq::{World, number};
 use crate::bridge::to_msmq::consuming::sharing::retransmission::{REPEAT_INTERVAL, Retransmission};
 use crate::bridge::to_msmq::consuming::sharing::{Sharing, SharingAction, SharingEvent};
 use crate::bridge::tracking::deliveries::Fingerprinter;
-use crate::bridge::tracking::deliveries::ledger::{Note, Presence, Role};
+use crate::bridge::tracking::deliveries::ledger::Presence;
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId, UserMessage};
@@ -73,15 +73,9 @@ impl TakeoverSession {
 }
 
 impl LedgerLink {
-    pub(super) fn open(queue: usize, fingerprinter: Fingerprinter, io: &mut Io<'_>) -> Self {
-        let World { scenario, streams, .. } = io.world;
-        if scenario.inherits_prefetch && streams[queue].entries.is_empty() {
-            let farewell = Presence { role: Role::Gone, prefetch: scenario.raised_prefetch, ..Presence::default() };
-            streams[queue].entries.push(Note::Presence(farewell).encode(fingerprinter.queue(), 0));
-        }
+    pub(super) fn open(queue: usize, fingerprinter: &Fingerprinter, io: &mut Io<'_>) -> Self {
         let writer = io.world.rng.random();
-        let prefetch = io.world.scenario.raised_prefetch.map(|_| BASE_PREFETCH);
-        let presence = Presence { guid: io.disk.guid.to_string(), process: writer, prefetch, ..Presence::default() };
+        let presence = Presence { guid: io.disk.guid.to_string(), process: writer, ..Presence::default() };
         let (sharing, hello) = Sharing::new(fingerprinter.queue(), io.disk.guid, writer, io.disk.stamp(), presence);
         io.world.streams[queue].append(writer, hello);
         Self { queue, writer, offset: 0, greeting: Some(sharing), takeover: None }

@@ -15,15 +15,12 @@ impl Refusal {
         Self { queue, job, may_reject: false }
     }
 
-    pub(super) fn commit(&mut self, disk: &mut Disk, world: &mut World) {
+    pub(super) fn commit(&mut self, disk: &mut Disk, world: &World) {
         let message = &self.job.message;
         let body = number(&message.body);
         self.may_reject = match world.scenario.unsendable {
             Unsendable::Absent | Unsendable::Rejected => true,
-            Unsendable::KeptUpTo(quota) if disk.unsendable.len() >= quota => {
-                world.audit.discarded[self.queue].push(body);
-                true
-            }
+            Unsendable::KeptUpTo(quota) if disk.unsendable.len() >= quota && !self.job.has_gone_back => false,
             Unsendable::KeptUpTo(_) if disk.is_full => false,
             Unsendable::KeptUpTo(_) => {
                 // Without an id, an equal delivery may be another message.

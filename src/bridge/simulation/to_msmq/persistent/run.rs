@@ -2,9 +2,10 @@
 //!
 //! * **Safety:** no message is lost or reaches the delivery limit. One may be repeated or overtaken only if it has met an
 //!   event that the route's printed promise names for that.
+//! * **Quota:** unless something fails, no message goes back, and no queue exceeds its quota by more than the prefetch.
 //! * **Progress:** after the repair, each route finishes a message at least every [`MAX_DELAY`]. The time on a slow link
 //!   does not count, and neither does a pause that a route reports after failures, unless an operator has ended it.
-//! * **Truth:** a route reports a full queue only while that has no room for a message.
+//! * **Truth:** a route reports a full queue only while that is at its quota.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -12,9 +13,9 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::{Condition, Episode, Incident, SLOWEST_READ, pick};
+use super::{Condition, Episode, Incident, SLOW_LINK, SLOWEST_READ, pick};
 use crate::bridge::simulation::to_msmq::bridge::{self, Bridge};
-use crate::bridge::simulation::to_msmq::disk::MESSAGE_BYTES;
+use crate::bridge::simulation::to_msmq::disk::{MESSAGE_BYTES, queue_of_gone_client};
 use crate::bridge::simulation::to_msmq::{Fault, Ids, QUEUES, Scenario, World, audit};
 use crate::mqqb::Moment;
 use crate::store::QueueId;
@@ -35,8 +36,9 @@ pub(super) struct Run {
     published: u32,
     has_failed: bool,
     has_other_program: bool,
-    /// The number of arrivals at which Windows slows down.
-    slow_from: Option<usize>,
+    /// What slows down, and at which number of arrivals.
+    slow_from: Option<(Condition, usize)>,
+    link_speed: f64,
     /// For each queue, when all reports were last true.
     true_at: [Moment; QUEUES],
 }
@@ -55,6 +57,7 @@ impl Run {
             has_failed: false,
             has_other_program: false,
             slow_from: None,
+            link_speed: scenario.link_speed,
             true_at: [Moment::ZERO; QUEUES],
         }
     }
@@ -64,10 +67,19 @@ impl Run {
         println!("{:?}: {episode:?}", self.world.now);
         self.has_failed =
             matches!(episode.condition, Condition::WindowsOff | Condition::WindowsSilent | Condition::KeyMissing);
+        let is_calm = !self.has_failed
+            && episode.failure.is_none()
+            && episode.incident.is_none()
+            && !matches!(episode.condition, Condition::DiskFull | Condition::SmallDisk);
+        let returns = self.world.audit.returns;
+        self.bridges.iter_mut().for_each(|bridge| bridge.disk.excess.clear());
         self.set(episode.condition, true);
         let messages = self.published..self.published + episode.messages;
         messages.clone().for_each(|number| self.world.publish(number, self.ids));
         self.published = messages.end;
+        if episode.condition == Condition::ClientGone {
+            self.world.for_gone_client = messages.start..messages.start + episode.messages / 2;
+        }
         let incident_at = self.world.rng.random_range(0..REPETITIONS);
         for repetition in 0..REPETITIONS {
             let jitter = Duration::from_millis(self.world.rng.random_range(0..1000));
@@ -85,11 +97,15 @@ impl Run {
             Condition::SlowsDown if episode.failure.is_none() && self.world.audit.timeouts > 0 => {
                 self.wait_for_slow_reader();
             }
-            Condition::Unread(repair) => self.raise_quota(repair),
+            Condition::LinkSlowsDown if episode.failure.is_none() => self.wait_for_slow_reader(),
+            Condition::Unread(repair) => (0..5).for_each(|_| self.raise_quota(repair)),
+            Condition::ClientGone => self.purge_replies(),
             _ => {}
         }
         self.set(episode.condition, false);
         self.demand_progress(episode.ends_with_reload, Self::is_done);
+        let returns = self.world.audit.returns - returns;
+        assert!(!is_calm || returns == 0 || self.world.audit.timeouts > 0, "{returns} deliveries have gone back");
         self.expose_to_failures();
         audit::check_outcome(&self.world, &self.bridges, self.ids);
         ["duplicates", "reordering"]
@@ -103,10 +119,19 @@ impl Run {
         windows.read_time = Duration::ZERO;
         match condition {
             Condition::DiskFull => self.bridges.iter_mut().for_each(|bridge| bridge.full_until = until),
+            Condition::SmallDisk => {
+                windows.read_time = Duration::from_secs(SLOWEST_READ) * is_on.into();
+                let capacity = is_on.then_some(3 * MESSAGE_BYTES * self.world.scenario.growth);
+                self.bridges.iter_mut().for_each(|bridge| bridge.disk.capacity = capacity);
+            }
             Condition::WindowsOff => windows.off_until = until,
             Condition::WindowsSilent => windows.reads_at = [until; QUEUES],
             Condition::SlowReader(seconds) => windows.read_time = Duration::from_secs(seconds) * is_on.into(),
-            Condition::SlowsDown => self.slow_from = is_on.then(|| windows.queues[0].len() + 30),
+            Condition::SlowsDown | Condition::LinkSlowsDown => {
+                self.slow_from = is_on.then(|| (condition, windows.queues[0].len() + 30));
+                self.world.scenario.link_speed = self.link_speed;
+            }
+            Condition::ClientGone => {}
             Condition::Unread(_) => {
                 windows.keeps_messages = is_on;
                 for disk in self.bridges.iter_mut().map(|bridge| &mut bridge.disk) {
@@ -151,21 +176,50 @@ impl Run {
 
     fn inject(&mut self, fault: Fault) {
         self.has_failed = true;
-        let consuming = self.bridges.iter().position(|bridge| bridge.holds_deliveries(&self.world));
+        let consuming =
+            self.bridges.iter().position(|it| (0..QUEUES).any(|queue| it.holds_deliveries(queue, &self.world)));
         let index = consuming.unwrap_or_else(|| self.world.rng.random_range(0..self.bridges.len()));
         self.bridges[index].inject(fault, &mut self.world);
     }
 
-    /// Demands that the routes use the new room.
+    /// Demands that the routes use the new room. Two reloads or restarts before that must cost nothing.
     fn raise_quota(&mut self, repair: Fault) {
         self.has_failed = true;
-        for bridge in &mut self.bridges {
-            bridge.disk.quota += bridge.disk.quota / 2;
-            bridge.inject(repair, &mut self.world);
+        for _ in 0..2 {
+            self.wait_for_stop();
+            self.bridges.iter_mut().for_each(|bridge| bridge.inject(repair, &mut self.world));
         }
-        self.demand_progress(repair == Fault::Reload, |run, queue| {
-            run.is_done(queue) || run.bridges.iter().any(|bridge| run.lacks_room(bridge, queue))
+        for bridge in &mut self.bridges {
+            bridge.disk.quota += 5 * MESSAGE_BYTES;
+        }
+        self.demand_progress(repair == Fault::Reload, Self::is_done_or_full);
+    }
+
+    /// Demands that the other replies arrive.
+    fn purge_replies(&mut self) {
+        self.has_failed = true;
+        loop {
+            self.wait_for_stop();
+            for bridge in &mut self.bridges {
+                bridge.purge_replies(&mut self.world);
+                bridge.inject(Fault::Restart, &mut self.world);
+            }
+            self.pass(Duration::from_secs(1));
+            if (0..QUEUES).all(|queue| self.is_done(queue)) {
+                return;
+            }
+        }
+    }
+
+    /// Waits until each route is done or has stopped at its quota, and holds no delivery.
+    fn wait_for_stop(&mut self) {
+        self.demand_progress(false, |run, queue| {
+            run.is_done_or_full(queue) && !run.bridges.iter().any(|bridge| bridge.holds_deliveries(queue, &run.world))
         });
+    }
+
+    fn is_done_or_full(&self, queue: usize) -> bool {
+        self.world.broker.bodies(queue).next().is_none() || self.bridges.iter().all(|it| Self::lacks_room(it, queue))
     }
 
     fn is_done(&self, queue: usize) -> bool {
@@ -173,8 +227,8 @@ impl Run {
             && self.bridges.iter().all(|bridge| bridge.disk.owned(queue).next().is_none())
     }
 
-    fn lacks_room(&self, bridge: &Bridge, queue: usize) -> bool {
-        bridge.disk.free(QueueId(queue as u32)) < MESSAGE_BYTES * self.world.scenario.growth
+    fn lacks_room(bridge: &Bridge, queue: usize) -> bool {
+        [QueueId(queue as u32), queue_of_gone_client(queue)].into_iter().any(|queue| bridge.disk.is_at_quota(queue))
     }
 
     fn wait_for_slow_reader(&mut self) {
@@ -218,19 +272,25 @@ impl Run {
     fn pass(&mut self, time: Duration) {
         let end: Moment = self.world.now + time;
         while self.world.now < end {
-            if self.slow_from.is_some_and(|count| self.world.windows.queues[0].len() >= count) {
-                self.world.windows.read_time = Duration::from_secs(SLOWEST_READ);
+            match self.slow_from.filter(|(_, count)| self.world.windows.queues[0].len() >= *count) {
+                Some((Condition::LinkSlowsDown, _)) => self.world.scenario.link_speed = SLOW_LINK,
+                Some(_) => self.world.windows.read_time = Duration::from_secs(SLOWEST_READ),
+                None => {}
             }
             self.expose_to_second_bridge();
             self.world.step(STEP, &mut self.bridges);
             self.check_reports();
+            let Scenario { prefetch, has_replies, .. } = self.world.scenario;
+            // A failure can keep a route from noting which queue its replies have filled.
+            let mut excess = self.bridges.iter().flat_map(|bridge| bridge.disk.excess.values());
+            assert!(has_replies && self.has_failed || excess.all(|it| *it <= prefetch), "a queue exceeds its quota");
         }
     }
 
     fn check_reports(&mut self) {
         let now = self.world.now;
         for queue in 0..QUEUES {
-            if self.bridges.iter().all(|bridge| !bridge.reports(queue, "is full") || self.lacks_room(bridge, queue)) {
+            if self.bridges.iter().all(|bridge| !bridge.reports(queue, "is full") || Self::lacks_room(bridge, queue)) {
                 self.true_at[queue] = now;
             }
             assert!(now < self.true_at[queue] + REPORT_DELAY, "route {queue} reports a full queue at {now:?}");
@@ -285,7 +345,6 @@ impl Run {
                 ("missing-id", self.ids == Ids::Missing && self.bridges.len() > 1, &in_doubt),
                 ("failover", has_failed && self.bridges.len() > 1, &in_doubt),
                 ("second-bridge", self.bridges.len() > 1, &displaced),
-                ("quota-full", has_failed && audit.was_full, &displaced),
                 ("other-consumer", self.has_other_program && queue == 0, &displaced),
             ] {
                 exposed.extend(bodies.iter().filter(|_| has_happened).map(|body| (*body, event)));

@@ -83,8 +83,9 @@ impl<P> Consumer<P> {
             && identity.attempt.redelivered == Some(true)
             && self.sharing.as_ref().is_some_and(Sharing::is_first);
         let admission = tracker.admit(self.channel, (identity, evidence), receipt, now);
+        let has_gone_back = identity.attempt.returns > 0;
         let job = |message, number, may_be_duplicate| {
-            deduct_waiting(Box::new(TranslationJob { number, message, may_be_duplicate, since }), now)
+            deduct_waiting(Box::new(TranslationJob { number, message, may_be_duplicate, has_gone_back, since }), now)
         };
         Some(match (admission, resend) {
             (Admission::New { number, may_be_duplicate }, _) => {
@@ -100,7 +101,7 @@ impl<P> Consumer<P> {
     fn wait_for_takeover(&mut self, tracker: &DeliveryTracker, now: Moment) -> Option<Action<P>> {
         self.backlog.waits_for = Some(BacklogWait::Takeover);
         if self.overflows_at(tracker).is_some_and(|at| at <= now) {
-            self.begin_overflow(None);
+            self.begin_overflow();
         }
         None
     }

@@ -2,63 +2,45 @@
 
 use std::time::Duration;
 
+use connector_api::{Fault, FaultKind};
+
 use super::Consumer;
 use super::admission::Inflow;
 use crate::bridge::tracking::deliveries::Attempt;
 use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;
 use crate::mqqb::Moment;
-use crate::store::QueueId;
 use crate::telemetry::wait::Awaited;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Tally {
+    pub(crate) is_subscribed: bool,
     pub(crate) deliveries: u64,
     /// [`DeliveryTracker::finished`] at the start of the channel.
     pub(super) finished_before: u64,
     /// When the last delivery came.
     pub(super) last_at: Moment,
     /// A broker delivers returned messages first, so more of them can be in transit until another message has come.
-    pub(crate) expects_redelivery: bool,
+    pub(super) expects_redelivery: bool,
     pub(crate) highest_returns: u32,
-    /// The size of the largest message since the consumer was idle, unless that exceeds `quota` and so is refused.
-    pub(crate) largest: u64,
-    /// `None` until the channel consumes.
-    pub(crate) quota: Option<u64>,
-    /// The queue and size of the first message that has not fitted, until that is stored.
-    pub(crate) unstored: Option<(QueueId, u64)>,
+    /// Whether the disk has refused a message, and deliveries still wait or go back because of that.
+    pub(crate) is_disk_full: bool,
 }
 
 /// What the route's gate learns from a consumer.
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Observation {
     pub(crate) tally: Tally,
+    /// Whether it holds returned messages or may get some, or is about to return its own.
     pub(crate) has_redeliveries: bool,
-    pub(crate) is_draining: bool,
-    pub(crate) is_storing: bool,
-    pub(crate) has_overflowed: bool,
+    /// Whether more returned messages may be in transit, with a higher count.
+    pub(crate) may_get_redelivery: bool,
 }
 
 impl Tally {
-    pub(super) fn on_delivery(&mut self, bytes: usize, attempt: Attempt, was_idle: bool, now: Moment) {
+    pub(super) fn on_delivery(&mut self, attempt: Attempt, now: Moment) {
         self.deliveries += 1;
         self.last_at = now;
         self.expects_redelivery = attempt.redelivered == Some(true);
         self.highest_returns = self.highest_returns.max(attempt.returns);
-        if was_idle {
-            self.largest = 0;
-        }
-        self.measure(bytes as u64);
-    }
-
-    pub(super) fn on_store_failed(&mut self, queue: QueueId, bytes: usize) {
-        self.measure(bytes as u64);
-        self.unstored.get_or_insert((queue, self.largest.min(bytes as u64)));
-    }
-
-    fn measure(&mut self, bytes: u64) {
-        if Some(bytes) <= self.quota {
-            self.largest = self.largest.max(bytes);
-        }
     }
 }
 
@@ -74,19 +56,21 @@ impl<P> Consumer<P> {
         &self.tally
     }
 
+    /// Whether the broker has refused the consumer, so that nothing goes back: the queue may be missing. On a working
+    /// connection, any delivery would have come before the error.
+    pub(crate) fn is_refusal(&self, fault: &Fault, has_kept_connection: bool) -> bool {
+        has_kept_connection && fault.kind() != FaultKind::Connection && self.tally.deliveries == 0
+    }
+
     /// Forgets the returns of redeliveries that are done, and returns its state.
     pub(crate) fn observation(&mut self, tracker: &DeliveryTracker) -> Observation {
         let has_redeliveries = self.is_draining() || self.may_have_redeliveries(tracker);
         if !has_redeliveries {
             self.tally.highest_returns = 0;
         }
-        Observation {
-            tally: self.tally,
-            has_redeliveries,
-            is_draining: self.is_draining(),
-            is_storing: self.storing > 0,
-            has_overflowed: self.overflow.is_some(),
-        }
+        let has_whole_window = self.tally.deliveries >= self.options.channel.prefetch.into();
+        let may_get_redelivery = has_redeliveries && self.tally.expects_redelivery && !has_whole_window;
+        Observation { tally: self.tally, has_redeliveries, may_get_redelivery }
     }
 
     /// Whether it holds no delivery.
@@ -122,7 +106,7 @@ impl<P> Consumer<P> {
     }
 
     /// Whether it holds returned messages, or may still get some.
-    pub(super) fn may_have_redeliveries(&self, tracker: &DeliveryTracker) -> bool {
+    fn may_have_redeliveries(&self, tracker: &DeliveryTracker) -> bool {
         self.tally.expects_redelivery && !self.has_had_all(tracker) || self.returns(tracker) > 0
     }
 

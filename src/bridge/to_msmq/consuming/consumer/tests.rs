@@ -1,4 +1,5 @@
-pub(crate) mod new_sequences;
+mod flow;
+mod new_sequences;
 
 use bytes::Bytes;
 use connector_api::{Address, Receipt};
@@ -20,15 +21,14 @@ struct Rig {
 
 impl Rig {
     fn new() -> Self {
-        Self::with(256, None)
+        Self::with(Some(Duration::from_mins(1)))
     }
 
-    fn with(prefetch: u16, window: Option<WindowLimits>) -> Self {
+    fn with(settle_after: Option<Duration>) -> Self {
         let (mut tracker, now, minute) = (DeliveryTracker::default(), Moment::default(), Duration::from_mins(1));
-        let channel = ChannelOptions { settle_after: Some(minute), prefetch, ..ChannelOptions::default() };
+        let channel = ChannelOptions { settle_after, prefetch: 256, ..ChannelOptions::default() };
         let options = ConsumerOptions { channel, blocked_timeout: minute, drain_timeout: minute, jitter: 1.0 };
-        let mut consumer = Consumer::new(options, None, &mut tracker, now);
-        consumer.window = window.map(|limits| Window::new(limits, prefetch, now));
+        let consumer = Consumer::new(options, None, &mut tracker, now);
         Self { tracker, consumer, now }
     }
 
@@ -61,19 +61,8 @@ impl Rig {
         let position = Position::of_lowest_priority(number);
         self.tracker.on_stored(number, (QUEUE, position), self.now);
         self.after(Event::Stored { count: 1, bytes: 100 });
-        self.tracker.on_sent((QUEUE, position), self.now);
+        self.tracker.on_sent((QUEUE, position));
         position
-    }
-
-    /// Returns the prefetch that the consumer changes to after an acknowledgment that takes `delay`.
-    fn acknowledge(&mut self, positions: &[Position], delay: Duration) -> Option<u16> {
-        self.now = self.now + delay;
-        assert!(self.consumer.poll(&mut self.tracker, self.now).is_none());
-        self.tracker.on_removed(QUEUE, positions, SendOutcome::Delivered, self.now);
-        match self.consumer.poll(&mut self.tracker, self.now)? {
-            Action::Close(CloseReason::Resized(prefetch)) => Some(prefetch),
-            action => panic!("{action:?}"),
-        }
     }
 
     fn submit(&mut self, bytes: usize) -> PreparedMessage<()> {
@@ -170,10 +159,10 @@ fn a_blocked_route_pauses_then_drops_bodies_and_returns_them_when_the_rest_is_se
     assert!(rig.deliver(1 << 20).is_none(), "it would overtake the dropped ones");
     assert_eq!((rig.consumer.backlog.bytes, rig.consumer.deadline(&rig.tracker)), (0, None));
     rig.tracker.on_removed(QUEUE, &[position], SendOutcome::Delivered, rig.now);
-    let Some(Action::Close(CloseReason::Overflow(shortfall))) = rig.consumer.poll(&mut rig.tracker, rig.now) else {
+    let Some(Action::Close(CloseReason::Overflow(dropped))) = rig.consumer.poll(&mut rig.tracker, rig.now) else {
         panic!("not closed")
     };
-    assert_eq!((shortfall.queue, shortfall.count, shortfall.bytes >> 20), (Some(QUEUE), 33, 33));
+    assert_eq!((dropped.count, dropped.bytes >> 20), (33, 33));
 }
 
 #[test]
@@ -213,30 +202,6 @@ fn unsent_rows_are_discarded_in_one_commit_once_all_are_stored() {
     rig.tracker.on_stored(second.number, rows[1], rig.now);
     assert!(matches!(rig.after(Event::Stored { count: 1, bytes: 1 }), Some(Action::Close(CloseReason::Stopped))));
     assert_eq!(removals(&mut rig.tracker), rows);
-}
-
-const LIMITS: WindowLimits = WindowLimits { base: 4, quota: 1 << 20 };
-
-#[test]
-fn the_prefetch_grows_only_after_a_full_window_has_waited() {
-    for (sent, delay_ms, has_grown) in [(4, 500, true), (3, 500, false), (4, 5, false)] {
-        let mut rig = Rig::with(4, Some(LIMITS));
-        let positions: Vec<_> = (0..sent).map(|_| rig.send()).collect();
-        let prefetch = rig.acknowledge(&positions, Duration::from_millis(delay_ms));
-        assert_eq!(prefetch.is_some_and(|prefetch| prefetch > 600), has_grown, "{sent} {delay_ms} {prefetch:?}");
-    }
-}
-
-#[test]
-fn an_unused_prefetch_is_given_up_once_nothing_is_open() {
-    let mut rig = Rig::with(64, Some(LIMITS));
-    assert!(matches!(rig.at_deadline(), Some(Action::ReportHealthy)));
-    rig.now = rig.now + Duration::from_mins(4);
-    let positions: Vec<_> = (0..5).map(|_| rig.send()).collect();
-    assert_eq!(rig.acknowledge(&positions, Duration::from_mins(4)), None, "it was needed four minutes ago");
-    let position = rig.send();
-    assert!(rig.at_deadline().is_none() && rig.consumer.waits_for_tracker());
-    assert_eq!(rig.acknowledge(&[position], Duration::ZERO), Some(4));
 }
 
 #[test]

@@ -1,17 +1,25 @@
 //! What a route keeps on disk about the messages that it has taken from a queue.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use connector_api::{Fault, FaultKind};
 use serde::{Deserialize, Serialize};
 
+use crate::bridge::to_msmq::consuming::consumer::{CloseReason, Observation};
 use crate::bridge::tracking::deliveries::Attempt;
+use crate::mqqb::wire::MAX_PACKET_SIZE;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSE: Duration = Duration::from_hours(1);
 /// The default of RabbitMQ 4, which discards a message at its next return.
-pub(crate) const DELIVERY_LIMIT: u32 = 20;
+const DELIVERY_LIMIT: u32 = 20;
+/// Returned messages are gone if none has come for this long. Until then, another consumer may hold them.
+const MEMORY: Duration = Duration::from_mins(1);
+const RETURNS: &str = "the same messages keep going back to the broker";
+const INTERRUPTIONS: &str = "the route keeps being interrupted before a message arrives";
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct History {
     /// How often the messages have gone back. It includes the end of the current channel, which may be a crash.
@@ -20,50 +28,37 @@ pub(crate) struct History {
     pub(super) unverified: u32,
     /// Whether the route has paused for them before.
     pub(super) has_paused: bool,
-    pub(super) shortage: Option<Shortage>,
+    /// Whether the disk did not take them.
+    pub(crate) was_disk_full: bool,
     /// Whether messages have gone back at [`DELIVERY_LIMIT`], and have not come again.
-    pub(super) may_have_lost: bool,
-    /// A raised prefetch. The next consumer must take all returned messages at once. It has a note of its own.
-    #[serde(skip)]
-    pub(crate) prefetch: Option<u16>,
-}
-
-/// Messages have not fitted into an outgoing queue.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct Shortage {
-    pub(super) queue: u32,
-    /// The size of the message that waits for room, or 0 once that is stored.
-    pub(super) next: u64,
-    /// The size of the largest message around it.
-    pub(super) largest: u64,
+    pub(crate) may_have_lost: bool,
+    /// The outgoing queues that a route without a fixed destination has filled.
+    pub(crate) full_queues: BTreeSet<u32>,
 }
 
 impl History {
     /// An unreadable note counts as none: the next delivery shows the broker's count.
-    pub(crate) fn decode(note: Option<&[u8]>, prefetch: Option<u16>) -> Self {
-        Self { prefetch, ..note.and_then(|note| serde_json::from_slice(note).ok()).unwrap_or_default() }
+    pub(crate) fn decode(note: Option<&[u8]>) -> Self {
+        note.and_then(|note| serde_json::from_slice(note).ok()).unwrap_or_default()
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// Returns a note of the size of the message that did not fit. A disk can be full although it shows free space.
-    pub(crate) fn encode_as_probe(&self) -> Option<Vec<u8>> {
-        let size = usize::try_from(self.shortage?.largest).ok()?;
-        let mut note = self.encode();
-        note.resize(note.len().max(size), b' ');
-        Some(note)
-    }
-
-    /// Whether the route has nothing to look after.
-    pub(super) const fn is_clear(&self) -> bool {
-        self.returns <= 1 && self.shortage.is_none() && !self.may_have_lost
+    /// Whether more has gone back than the end of the last channel explains.
+    pub(crate) const fn has_returns(&self) -> bool {
+        self.returns > 1
     }
 
     pub(super) const fn has_many_returns(&self) -> bool {
         self.returns >= Attempt::MANY_RETURNS
+    }
+
+    /// With a fixed amount, a large window would go back once for each such part of it.
+    pub(super) fn needed_space(&self, doubles: bool) -> u64 {
+        let doublings = if doubles { self.returns.saturating_sub(1).min(DELIVERY_LIMIT) } else { 0 };
+        if self.was_disk_full { u64::from(MAX_PACKET_SIZE) << doublings } else { 1 }
     }
 
     /// Returns how long process and connection have to last before the next channel. That doubles with each return, and so
@@ -78,6 +73,18 @@ impl History {
         }
     }
 
+    pub(super) fn paused(&self, last_end: Option<&CloseReason>) -> Fault {
+        let why = match last_end {
+            Some(CloseReason::Lost(fault) | CloseReason::Unreachable(fault)) => &fault.redacted().reason,
+            _ => "the route has restarted, or could not finish its messages",
+        };
+        let cause = if self.returns.saturating_sub(self.unverified) > 1 { RETURNS } else { INTERRUPTIONS };
+        let seconds = self.pause().as_secs();
+        Fault::new(FaultKind::Other, cause, "check for lost connections and restarts; the route resumes by itself")
+            .because(format!("{cause} ({why}); the route resumes once its connection has lasted for {seconds} s"))
+            .edit(|it| it.effect = Some("the route pauses before messages reach a delivery limit".to_owned()))
+    }
+
     pub(super) fn on_take(&mut self, is_queue_empty: bool) {
         self.has_paused |= !self.pause().is_zero();
         if !is_queue_empty {
@@ -86,9 +93,33 @@ impl History {
         }
     }
 
+    /// Takes the broker's count from the deliveries of a channel that has lasted for `age`.
+    pub(super) fn observe(&mut self, observation: &Observation, before: &Self, age: Duration) {
+        let Observation { tally, has_redeliveries, may_get_redelivery } = *observation;
+        if tally.deliveries == 0 && has_redeliveries {
+            return;
+        }
+        let unseen = match tally.deliveries {
+            0 if age < MEMORY => before.returns,
+            _ if may_get_redelivery => self.returns,
+            _ => 0,
+        };
+        self.returns = tally.highest_returns.saturating_add(1).max(unseen);
+        self.unverified = 0;
+        self.was_disk_full = tally.is_disk_full || self.was_disk_full && has_redeliveries;
+        if tally.deliveries > 0 {
+            self.has_paused &= has_redeliveries;
+            self.may_have_lost &= tally.highest_returns <= DELIVERY_LIMIT;
+        }
+    }
+
     /// Notes that the channel has ended.
     pub(super) const fn on_return(&mut self) {
         self.may_have_lost |= self.returns == DELIVERY_LIMIT + 1;
+    }
+
+    pub(super) const fn forget_returns(&mut self) {
+        (self.returns, self.unverified, self.was_disk_full) = (0, 0, false);
     }
 }
 
@@ -103,13 +134,23 @@ mod tests {
             returns.map(|returns| {
                 // The queue can look empty while another bridge holds the messages.
                 history.on_take(true);
-                history = History::decode(Some(&History { returns, ..history }.encode()), None);
+                history = History::decode(Some(&History { returns, ..history.clone() }.encode()));
                 history.pause().as_secs()
             })
         }
         assert_eq!(pauses([1, 2, 3, 4, 5, 6, 6, 1]), [0, 0, 0, 2, 4, 8, 8, 0]);
         assert_eq!(pauses([4, 7, 10, 13, 16]), [2, 16, 128, 1024, 3600], "three bridges take turns");
         assert_eq!(pauses([19, u32::MAX]), [2, 3600], "one failure causes only a short pause");
+    }
+
+    #[test]
+    fn after_a_full_disk_the_needed_space_doubles_with_each_return() {
+        let mebibytes = |returns, doubles| {
+            History { returns, was_disk_full: true, ..History::default() }.needed_space(doubles) >> 20
+        };
+        assert_eq!([0, 1, 2, 5].map(|returns| mebibytes(returns, true)), [4, 4, 8, 64]);
+        assert_eq!(mebibytes(5, false), 4);
+        assert_eq!(History { returns: 5, ..History::default() }.needed_space(true), 1);
     }
 
     #[test]

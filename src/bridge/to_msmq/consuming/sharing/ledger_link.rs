@@ -186,7 +186,6 @@ impl LedgerClient {
             name: self.bridge_name.clone(),
             process: self.process,
             settings: settings.map(|(key, value)| (key.to_owned(), value)).into(),
-            prefetch: self.route.adapts_prefetch().then_some(prefetch),
             ..Presence::default()
         };
         let (mut sharing, hello) = Sharing::new(self.fingerprinter.queue(), id.source, writer, stamp, presence);

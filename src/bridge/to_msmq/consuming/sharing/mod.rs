@@ -168,9 +168,9 @@ impl Sharing {
         Ok(entry == self.hello)
     }
 
-    /// Returns the note that ends this channel's part. After a channel that has shrunk, it names the own prefetch again.
-    pub(crate) fn farewell(&self, has_shrunk: bool) -> Bytes {
-        self.encode(&Note::Presence(self.roster.farewell(has_shrunk)))
+    /// Returns the note that ends this channel's part.
+    pub(crate) fn farewell(&self) -> Bytes {
+        self.encode(&Note::Presence(self.roster.farewell()))
     }
 
     /// Returns the first message that waits for a takeover, and why if that is more than a missing acknowledgment.
@@ -190,12 +190,6 @@ impl Sharing {
 
     pub(super) fn open_own_records(&self) -> impl Iterator<Item = MessageId> {
         self.ledger.open_after(self.hello.bridge, Default::default())
-    }
-
-    /// Whether another bridge has open records, or this one has some that its restored disk lacks.
-    pub(super) fn has_records_to_resend(&self, tracker: &DeliveryTracker) -> bool {
-        self.ledger.records().any(|record| record.is_open() && record.sent.id.source != self.hello.bridge)
-            || self.own_to_resend(tracker).next().is_some()
     }
 
     /// Whether the bridge has to begin new sequences before it opens a channel.
@@ -468,11 +462,7 @@ impl Sharing {
 
     fn on_note(&mut self, bytes: &[u8], writer: u64, now: Moment) {
         let Some(note) = Note::decode(bytes) else { return };
-        let own = self
-            .ledger
-            .apply_note(&note, writer)
-            .into_iter()
-            .filter(|record| record.sent.id.source == self.hello.bridge);
+        let own = self.ledger.apply_note(&note).into_iter().filter(|record| record.sent.id.source == self.hello.bridge);
         self.to_apply.extend(own.filter_map(|ListedMessage { sent, final_ack, .. }| {
             let (sequence_id, sequence_number) = (sent.sequence, sent.number);
             let body = FinalAckBody { sequence_id, sequence_number, previous_sequence_number: 0, message: sent.id };

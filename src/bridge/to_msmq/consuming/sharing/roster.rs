@@ -13,7 +13,7 @@ use connector_api::QueueCounts;
 
 use super::LEDGER_TIMEOUT;
 use crate::bridge::routes::sharing::{BridgeStatus, Conflict};
-use crate::bridge::tracking::deliveries::ledger::{Ledger, MIN_SETTLED, Presence, Role};
+use crate::bridge::tracking::deliveries::ledger::{Ledger, Presence, Role};
 use crate::mqqb::Moment;
 
 const HEARTBEAT: Duration = Duration::from_secs(30);
@@ -163,20 +163,16 @@ impl Roster {
             self.heartbeat_at = now + HEARTBEAT;
             self.is_note_due |= ledger.notes_in_a_row() < MAX_NOTES_WHILE_OPEN || ledger.is_idle();
         }
-        let prefetch = self.own.prefetch.and(self.own.prefetch.max(ledger.prefetch()));
-        let must_repeat = prefetch.is_some()
-            && self.own.role == Role::Consuming
-            && ledger.records_since_prefetch() >= MIN_SETTLED / 2;
-        if self.timeout_at.is_some() || !(std::mem::take(&mut self.is_note_due) || must_repeat) {
+        if self.timeout_at.is_some() || !std::mem::take(&mut self.is_note_due) {
             return None;
         }
         self.timeout_at = Some(now + LEDGER_TIMEOUT);
-        Some(Presence { term: ledger.term_writer(), is_idle: ledger.is_idle(), prefetch, ..self.own.clone() })
+        Some(Presence { term: ledger.term_writer(), is_idle: ledger.is_idle(), ..self.own.clone() })
     }
 
     /// It names no term, because the channel may have ended with its stream, and a new stream must not look used.
-    pub(super) fn farewell(&self, has_shrunk: bool) -> Presence {
-        Presence { role: Role::Gone, prefetch: self.own.prefetch.filter(|_| has_shrunk), ..self.own.clone() }
+    pub(super) fn farewell(&self) -> Presence {
+        Presence { role: Role::Gone, ..self.own.clone() }
     }
 
     /// Returns when the broker's answer is overdue.
@@ -229,7 +225,6 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
-    use crate::bridge::tracking::deliveries::ledger::{Note, sends};
 
     /// Returns the second in which a standby claims a queue that always counts one consumer.
     fn claims_at(peer: Role, ready: u32) -> Option<u64> {
@@ -248,25 +243,6 @@ mod tests {
         assert_eq!(claims_at(Role::Standby, 1), Some(65));
         assert_eq!(claims_at(Role::Standby, 0), None);
         assert_eq!(claims_at(Role::Consuming, 1), None);
-    }
-
-    #[test]
-    fn each_tail_has_a_note_with_the_prefetch() {
-        let mut roster = Roster::new(Presence { prefetch: Some(2048), ..Presence::default() });
-        roster.on_subscribed();
-        let mut ledger = Ledger::default();
-        ledger.apply_note(&Note::Presence(Presence { prefetch: Some(9000), ..Presence::default() }), 2);
-        let mut notes = 0;
-        for number in 0..2 * MIN_SETTLED as u32 {
-            if let Some(presence) = roster.poll(&ledger, Moment::ZERO) {
-                assert_eq!(presence.prefetch, Some(9000));
-                roster.on_own_presence(presence.role, Moment::ZERO);
-                ledger.apply_note(&Note::Presence(presence), 1);
-                notes += 1;
-            }
-            ledger.apply(&sends(1, number));
-        }
-        assert_eq!(notes, 4);
     }
 
     /// Three bridges ask, write, read and subscribe with random delays, and the consumer leaves now and then.

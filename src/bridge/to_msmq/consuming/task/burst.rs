@@ -1,5 +1,6 @@
 //! Gathers the prepared messages of a channel, and passes them to the store together.
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Context;
@@ -15,7 +16,7 @@ use super::signing::Packet;
 use crate::bridge::to_msmq::consuming::consumer::PreparedMessage;
 use crate::bridge::tracking::deliveries::tracker::ChannelId;
 use crate::bridge::tracking::requests::PendingRequest;
-use crate::store::{NewDelivery, NewMessage, Position, ProtectedRow, StoreError, Stream};
+use crate::store::{NewDelivery, NewMessage, ProtectedRow, QueueId, StoreError, StoredDelivery, Stream};
 
 const MAX_BYTES: usize = 1 << 20;
 
@@ -33,8 +34,16 @@ const BACKLOG: Limit = Limit { open: 512, messages: 512, linger: Duration::from_
 const BUSY: Limit = Limit { open: 32, messages: 128, linger: Duration::from_millis(2) };
 const IDLE: Limit = Limit { open: 0, linger: Duration::ZERO, ..BUSY };
 
-/// The number and total size of stored messages, or a message and why it was not stored.
-pub(super) type StoreCompletion = Result<(usize, usize), Box<(PreparedMessage<Packet>, StoreError)>>;
+/// The messages that a commit has stored, or a message and why it was not stored.
+pub(super) type StoreCompletion = Result<StoredBurst, Box<(PreparedMessage<Packet>, StoreError)>>;
+
+#[derive(Default)]
+pub(super) struct StoredBurst {
+    pub(super) count: usize,
+    pub(super) bytes: usize,
+    /// The queues that are now at a quota.
+    pub(super) full_queues: BTreeSet<QueueId>,
+}
 
 pub(super) struct Burst<'a> {
     task: &'a ConsumerTask,
@@ -157,24 +166,26 @@ impl<'a> Burst<'a> {
     fn on_committed(
         &self,
         messages: Vec<PreparedMessage<Packet>>,
-    ) -> impl FnOnce(Vec<Result<Position, StoreError>>) + Send + use<> {
+    ) -> impl FnOnce(Vec<Result<StoredDelivery, StoreError>>) + Send + use<> {
         let (route, deliveries, complete) =
             (Arc::clone(&self.task.route), self.task.deliveries.clone(), self.complete.clone());
         move |outcomes| {
-            let (mut count, mut bytes) = (0, 0);
+            let mut stored = StoredBurst::default();
             deliveries.with(|tracker, now| {
                 for (message, outcome) in messages.iter().zip(&outcomes) {
-                    let Ok(position) = outcome else { continue };
+                    let Ok(StoredDelivery { position, is_full }) = outcome else { continue };
                     route.counters.received(message.content.kind, message.bytes);
                     tracker.on_stored(message.number, (message.queue, *position), now);
-                    (count, bytes) = (count + 1, bytes + message.bytes);
+                    stored.count += 1;
+                    stored.bytes += message.bytes;
+                    stored.full_queues.extend(is_full.then_some(message.queue));
                 }
             });
             let failures = messages
                 .into_iter()
                 .zip(outcomes)
                 .filter_map(|(message, outcome)| outcome.err().map(|error| Err(Box::new((message, error)))));
-            for completion in (count > 0).then_some(Ok((count, bytes))).into_iter().chain(failures) {
+            for completion in (stored.count > 0).then_some(Ok(stored)).into_iter().chain(failures) {
                 // The receiver is gone only if the whole bridge was dropped.
                 let _ = complete.send(completion);
             }

@@ -6,13 +6,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use connector_api::{Delivery, Fault, Inlet, InletError, QueueCounts};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
 
-use super::burst::{Burst, StoreCompletion};
+use super::burst::{Burst, StoreCompletion, StoredBurst};
 use super::signing::{Batch, Packet, SigningQueue};
 use super::{ConsumerTask, LedgerClient, LedgerLink, OpenChannel, RouteRun};
 use crate::bridge::routes::sharing::Conflict;
@@ -21,12 +21,13 @@ use crate::bridge::services::route_state::RouteState;
 use crate::bridge::services::store_fault::hung_disk;
 use crate::bridge::to_msmq::consuming::broker_fault;
 use crate::bridge::to_msmq::consuming::consumer::{
-    Action, CloseReason, Consumer, Event, PreparedMessage, QueueWatch, Rivals,
+    Action, CloseReason, Consumer, Event, Flow, FlowAction, PreparedMessage, QueueWatch, Rivals,
 };
-use crate::bridge::to_msmq::consuming::gate::{Conditions, Hold};
+use crate::bridge::to_msmq::consuming::gate::Hold;
 use crate::bridge::to_msmq::consuming::sharing::SharingAction;
 use crate::bridge::tracking::deliveries::Attempt;
 use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;
+use crate::config::Destination;
 use crate::mqqb::Moment;
 use crate::net::Stop;
 use crate::telemetry::wait::Awaited;
@@ -49,7 +50,7 @@ enum Answer {
     Outage(Option<(Fault, Duration)>, Outages),
     RoundTrip,
     Counts(Option<QueueCounts>),
-    Inspected(Conditions),
+    Inspected(Option<Fault>),
     Subscribed(Result<Box<dyn Inlet>, Fault>),
 }
 
@@ -63,6 +64,8 @@ struct Channel<'a> {
     connection: watch::Receiver<connector_api::Status>,
     has_former_records: bool,
     answers: FuturesUnordered<BoxFuture<'a, Answer>>,
+    /// The answer to the last [`FlowAction`].
+    flow: Option<BoxFuture<'static, Flow>>,
     signing: SigningQueue,
     stored: u32,
     watch: QueueWatch,
@@ -98,7 +101,7 @@ impl<'a> Channel<'a> {
         };
         let (sharing, link) = shared.unzip();
         let has_round_trips = inlet.as_ref().is_none_or(|inlet| inlet.round_trip().is_some());
-        let options = task.options(run.gate.full_prefetch(), has_round_trips);
+        let options = task.options(has_round_trips);
         let (mut consumer, has_former_records, copies) = task.deliveries.with(|tracker, now| {
             let consumer = Consumer::new(options, sharing, tracker, now);
             (consumer, tracker.has_records_of(options.channel.former_source), tracker.take_copies())
@@ -106,7 +109,7 @@ impl<'a> Channel<'a> {
         task.ack_receiver.keep_copies(copies);
         let mut watch = QueueWatch::of_standby(now);
         if inlet.is_some() {
-            task.deliveries.with(|tracker, now| consumer.on_subscribed(run.gate.subscription(), tracker, now));
+            consumer.on_subscribed(now);
             watch = QueueWatch::new(now);
         }
         let wait = &task.route.counters.wait;
@@ -126,6 +129,7 @@ impl<'a> Channel<'a> {
             connection: task.connector.inlet_status(),
             has_former_records,
             answers: FuturesUnordered::new(),
+            flow: None,
             signing: SigningQueue::default(),
             stored: 0,
             watch,
@@ -152,12 +156,9 @@ impl<'a> Channel<'a> {
                 if let Some(event) = event.take() {
                     self.consumer.handle(event, tracker, now);
                 }
-                let mut action = self.consumer.poll(tracker, now);
-                if action.is_none() && self.run.gate.observe(&self.consumer.observation(tracker), now) {
-                    self.consumer.handle(Event::Reopen, tracker, now);
-                    action = self.consumer.poll(tracker, now);
-                }
+                let action = self.consumer.poll(tracker, now);
                 if action.is_none() {
+                    self.run.gate.observe(&self.consumer.observation(tracker), now);
                     deadline = self.prepare_to_wait(tracker, now);
                 }
                 action
@@ -178,6 +179,7 @@ impl<'a> Channel<'a> {
                     self.link = Some(link);
                 }
                 Some(Action::RoundTrip) => self.begin_round_trip(),
+                Some(Action::Flow(action)) => self.change_flow(action),
                 Some(Action::Sharing(action)) => self.share(action).await,
                 Some(Action::ReportRepeat(id)) => task.report_repeat(id.as_deref()),
                 Some(Action::ReportHealthy) => self.report_healthy(),
@@ -188,16 +190,16 @@ impl<'a> Channel<'a> {
 
     /// Starts what the gate and the watch ask for, shows the route's state, and returns when to poll again.
     fn prepare_to_wait(&mut self, tracker: &DeliveryTracker, now: Moment) -> Option<Moment> {
+        self.task.save_changes(self.run);
         let Self { task, run: RouteRun { gate, takeover, .. }, consumer, inlet, answers, watch, .. } = self;
         let task = *task;
-        task.save_changes(gate);
         if let Some(inspection) = gate.poll(now) {
             answers.push(task.inspect(inspection).map(Answer::Inspected).boxed());
         }
         let may_ask = !consumer.is_draining() && !matches!(gate.hold(), Some(Hold::Quiet | Hold::OtherRoute));
         if may_ask && watch.begin_question(now) {
             let config = &task.route.config;
-            consumer.on_question(now);
+            consumer.sharing().into_iter().for_each(|sharing| sharing.roster.on_query(now));
             let as_standby = || task.connector.queue_counts(&config.name, &config.from.queue);
             answers.push(inlet.as_ref().map_or_else(as_standby, |it| it.queue_counts()).map(Answer::Counts).boxed());
         }
@@ -232,7 +234,7 @@ impl<'a> Channel<'a> {
         completions: &mut mpsc::UnboundedReceiver<StoreCompletion>,
         deadline: Option<Moment>,
     ) -> Option<Event<Packet>> {
-        let Self { task, consumer, inlet, link, answers, signing, wakeups, own_wakeups, .. } = self;
+        let Self { task, consumer, inlet, link, answers, flow, signing, wakeups, own_wakeups, .. } = self;
         let is_lost = consumer.is_lost();
         let wants_delivery = consumer.wants_delivery();
         let waits_for_tracker = consumer.waits_for_tracker();
@@ -247,7 +249,11 @@ impl<'a> Channel<'a> {
         };
         tokio::select! {
             biased;
-            Some(completion) = completions.recv() => Some(self.task.on_completion(completion)),
+            Some(completion) = completions.recv() => Some(self.on_completion(completion)),
+            Some(answer) = OptionFuture::from(flow.as_mut()) => {
+                self.flow = None;
+                Some(Event::Flow(answer))
+            }
             Some(answer) = answers.next() => Box::pin(self.on_answer(answer)).await,
             event = LedgerLink::event(link.as_mut()), if !is_lost => Some(event),
             batch = signing.next(), if !signing.is_empty() => {
@@ -259,27 +265,51 @@ impl<'a> Channel<'a> {
         }
     }
 
+    fn on_completion(&mut self, completion: StoreCompletion) -> Event<Packet> {
+        let StoredBurst { count, bytes, full_queues } = match completion {
+            Ok(stored) => stored,
+            Err(failure) => return self.task.on_store_failed(failure.0, &failure.1),
+        };
+        let is_named_by_messages = self.task.route.config.to.queue == Destination::ReplyTo;
+        for queue in full_queues {
+            let now = self.task.services.clock.now();
+            self.run.gate.on_full(is_named_by_messages.then_some(queue), now);
+            self.consumer.set_full(true, now);
+        }
+        Event::Stored { count, bytes }
+    }
+
+    fn change_flow(&mut self, action: FlowAction) {
+        let Some(inlet) = &self.inlet else { return };
+        self.flow = match action {
+            FlowAction::Pause => {
+                self.task.route.counters.held();
+                let window = inlet.pause().map(|window| window.map(|()| Flow::WindowArrived).boxed());
+                window.or_else(|| Some(std::future::ready(Flow::WithoutCredit).boxed()))
+            }
+            FlowAction::Resume => {
+                inlet.resume();
+                None
+            }
+            FlowAction::Cancel => Some(inlet.cancel().map(|()| Flow::Cancelled).boxed()),
+        };
+    }
+
     async fn on_answer(&mut self, answer: Answer) -> Option<Event<Packet>> {
         let task = self.task;
         match answer {
             Answer::RoundTrip => return Some(Event::RoundTrip),
             Answer::Counts(counts) => return self.on_counts(counts),
             Answer::DiskHung => self.give_back().await,
-            Answer::Inspected(conditions) => {
-                let is_cleared = task.on_inspected(conditions, self.run, self.consumer.sharing().as_deref());
-                if is_cleared && !self.consumer.is_draining() {
-                    task.services.states.set(&task.route.config.name, RouteState::Forwarding);
-                }
-            }
+            Answer::Inspected(obstacle) => self.on_inspected(obstacle),
             Answer::Subscribed(Ok(inlet)) => {
                 self.inlet = Some(inlet);
                 self.watch = QueueWatch::new(task.services.clock.now());
                 self.connection.mark_unchanged();
-                task.deliveries
-                    .with(|tracker, now| self.consumer.on_subscribed(self.run.gate.subscription(), tracker, now));
+                self.consumer.on_subscribed(task.services.clock.now());
             }
             Answer::Subscribed(Err(fault)) => {
-                self.run.gate.on_not_consumed(fault.clone(), task.services.clock.now());
+                self.run.gate.on_not_consumed();
                 return Some(Event::ChannelLost(fault));
             }
             _ if self.consumer.is_draining() => {}
@@ -291,6 +321,18 @@ impl<'a> Channel<'a> {
             }
         }
         None
+    }
+
+    fn on_inspected(&mut self, obstacle: Option<Fault>) {
+        let task = self.task;
+        let had_fault = matches!(self.run.gate.hold(), Some(Hold::Fault(_)));
+        task.on_inspected(obstacle, self.run, self.consumer.sharing().as_deref());
+        let hold = self.run.gate.hold();
+        if self.consumer.tally().is_subscribed {
+            self.consumer.set_full(hold.is_some(), task.services.clock.now());
+        } else if had_fault && !matches!(hold, Some(Hold::Fault(_))) && !self.consumer.is_draining() {
+            task.services.states.set(&task.route.config.name, RouteState::Forwarding);
+        }
     }
 
     /// Not cancel safe.
@@ -314,8 +356,9 @@ impl<'a> Channel<'a> {
     }
 
     fn on_inlet_failed(&mut self, fault: Fault) -> Event<Packet> {
-        let now = self.task.services.clock.now();
-        self.run.gate.on_inlet_failed(&fault, self.has_kept_connection(), self.consumer.tally(), now);
+        if self.consumer.is_refusal(&fault, self.has_kept_connection()) {
+            self.run.gate.on_not_consumed();
+        }
         Event::ChannelLost(fault)
     }
 
@@ -332,7 +375,7 @@ impl<'a> Channel<'a> {
 
     fn begin_round_trip(&mut self) {
         let answer = self.inlet.as_ref().and_then(|inlet| inlet.round_trip());
-        self.answers.push(futures_util::future::OptionFuture::from(answer).map(|_| Answer::RoundTrip).boxed());
+        self.answers.push(OptionFuture::from(answer).map(|_| Answer::RoundTrip).boxed());
     }
 
     async fn store(&mut self, message: PreparedMessage<Packet>, burst: &Burst<'_>) -> Option<Event<Packet>> {
@@ -371,7 +414,6 @@ impl<'a> Channel<'a> {
         let route = &self.task.route;
         let now = self.task.services.clock.now();
         self.run.gate.on_counts(counts);
-        self.consumer.on_counts(counts.filter(|_| self.inlet.is_some()));
         // A standby whose roster gets no counts never claims the queue.
         let may_consume = self.run.gate.hold().is_none();
         if let Some(sharing) = self.consumer.sharing().filter(|_| may_consume) {
@@ -399,7 +441,7 @@ impl<'a> Channel<'a> {
         let task = self.task;
         if matches!(action, SharingAction::Subscribe) {
             if !self.consumer.is_draining() {
-                let subscribing = task.subscribe(task.take(self.run, None, self.consumer.sharing().as_deref()));
+                let subscribing = task.subscribe(self.run);
                 self.answers.push(subscribing.map(Answer::Subscribed).boxed());
             }
             return;
@@ -447,25 +489,24 @@ impl<'a> Channel<'a> {
     async fn end(mut self, end: CloseReason) -> bool {
         let task = self.task;
         self.answers.clear();
+        self.flow = None;
         task.route.is_near_delivery_limit.store(false, Ordering::Relaxed);
         let is_lost = matches!(end, CloseReason::Lost(_));
-        let is_resized = matches!(end, CloseReason::Resized(_));
         if is_lost && !self.run.rivals.exist() {
             self.run.rivals = Rivals::new(task.services.clock.now() + task.dead_consumer_timeout());
         }
         let has_broker_failed = task.report_end(&end);
         let last = task.deliveries.with(|tracker, _| self.consumer.observation(tracker));
+        if self.inlet.as_ref().is_some_and(|inlet| !inlet.has_opened()) {
+            self.run.gate.on_not_consumed();
+        }
         self.run.gate.on_close(end, &last, self.consumer.sharing().as_deref(), task.services.clock.now());
-        task.save_changes(&mut self.run.gate);
+        task.save_changes(self.run);
         let session = self.link.as_mut().and_then(|link| link.takeover.take()).or(self.run.takeover.take());
         self.run.takeover = session.filter(|_| self.run.gate.takeover().is_some()).inspect(|it| it.set_paused(true));
         let is_closed = self.close().await && !is_lost;
         if let Some((link, sharing)) = self.link.take().zip(self.consumer.sharing()) {
-            // A burst can have come just before the close, and the next consumer must take all that have gone back.
-            let config = &task.route.config;
-            let count = || timeout(CLOSE_TIMEOUT, task.connector.unconsumed(&config.name, &config.from.queue));
-            let fits = is_resized && is_closed && count().await.is_ok_and(|it| it <= Some(config.from.prefetch.into()));
-            link.close(sharing.farewell(fits)).await;
+            link.close(sharing.farewell()).await;
             let mut view = task.route.sharing.view();
             (view.bridges, view.conflicts, view.takeover) = (Vec::new(), Vec::new(), sharing.waiting_takeover());
         }

@@ -52,7 +52,7 @@ impl ConsumerFactory {
         let ledger = route.ledger().map(|name| LedgerClient {
             name: name.to_owned(),
             route: Arc::clone(route),
-            fingerprinter,
+            fingerprinter: fingerprinter.clone(),
             connector: Arc::clone(&connector),
             services: Arc::clone(services),
             deliveries: deliveries.clone(),
@@ -65,7 +65,7 @@ impl ConsumerFactory {
         });
         let unsendable = UnsendableDeliveries {
             route: Arc::clone(route),
-            fingerprinter,
+            fingerprinter: fingerprinter.clone(),
             services: Arc::clone(services),
             decryptor: decryptor.clone(),
             queue: self.unsendable.clone(),

@@ -1,7 +1,7 @@
 //! Keeps a delivery that cannot become an MSMQ message.
 //!
 //! The delivery is still rejected, for the sites that collect dead letters in the broker. But the bridge cannot know
-//! whether the broker keeps it, so its own copy is on disk first.
+//! whether the broker keeps it, so its own copy is on disk first. Without room for that, the delivery waits.
 
 use std::sync::Arc;
 
@@ -17,10 +17,11 @@ use crate::bridge::services::kept_delivery::{KeptDelivery, identity_of};
 use crate::bridge::services::queue_names::{ROUTE_PREFIX, UNSENDABLE};
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::services::{Services, tap};
+use crate::bridge::to_msmq::consuming::consumer::TranslationJob;
 use crate::bridge::tracking::deliveries::Fingerprinter;
 use crate::bridge::tracking::queues::refused::RefusedQueue;
 use crate::config::Protection;
-use crate::store::{BrokerMessageKey, Enqueued, NewMessage, SetAside, StoreError};
+use crate::store::{Enqueued, NewMessage, SetAside, StoreError};
 use crate::telemetry::refusal_causes::{Dependency, Fate, RefusalAdvice, RefusalCause};
 
 const CANNOT_KEEP: &str = "cannot keep a delivery that must be rejected";
@@ -29,9 +30,9 @@ const CANNOT_KEEP: &str = "cannot keep a delivery that must be rejected";
 #[derive(Clone, Copy)]
 enum CopyOutcome {
     Stored,
-    /// The broker did not receive the first rejection, and has delivered the message again.
+    /// The broker did not receive the first rejection, or its dead letters lead back to the queue.
     Duplicate,
-    NotStored(DiscardReason),
+    KeepingOff,
 }
 
 pub(super) struct UnsendableDeliveries {
@@ -44,29 +45,50 @@ pub(super) struct UnsendableDeliveries {
 
 impl UnsendableDeliveries {
     /// Keeps a delivery, so that it can be rejected. After an error it has to wait.
-    pub(super) async fn refuse(&self, incoming: &IncomingMessage, fault: &Fault) -> Result<(), Fault> {
-        let copy = self.keep(incoming, &fault.reveal().reason).await.map_err(|why| why.within(CANNOT_KEEP))?;
-        self.report(incoming, fault, copy);
+    pub(super) async fn refuse(&self, job: &TranslationJob, fault: &Fault) -> Result<(), Fault> {
+        let copy = self.keep(job, &fault.reveal().reason).await.map_err(|why| why.within(CANNOT_KEEP))?;
+        self.report(&job.message, fault, copy);
         Ok(())
     }
 
     /// Returns why the store cannot take the copy of a delivery now.
-    pub(super) fn why_not_kept(&self, incoming: &IncomingMessage) -> Option<Fault> {
-        let bytes = incoming.body.len();
-        let error = match self.queue.with_room_for(bytes) {
-            Ok(queue) => Some(self.services.store.room(queue?)).filter(|(free, _)| *free < bytes as u64)?.1,
-            Err(error) => error,
+    pub(super) async fn why_not_kept(&self, job: &TranslationJob) -> Option<Fault> {
+        let store = &self.services.store;
+        let why = match self.row(job).await {
+            Ok(row) => row.and_then(|row| store.check_room(&row).err()).map(|error| self.no_room(&error)),
+            Err(why) => Some(why),
         };
-        Some(store_fault(&error).within(CANNOT_KEEP))
+        Some(why?.within(CANNOT_KEEP))
     }
 
-    async fn keep(&self, incoming: &IncomingMessage, reason: &str) -> Result<CopyOutcome, Fault> {
-        let (config, now) = (&self.route.config, self.services.clock.unix_now());
-        let no_room = CopyOutcome::NotStored(self.queue.discard_reason());
-        self.queue.create().await.map_err(|error| store_fault(&error))?;
-        if self.queue.with_room_for(incoming.body.len()).map_err(|error| store_fault(&error))?.is_none() {
-            return Ok(no_room);
+    async fn keep(&self, job: &TranslationJob, reason: &str) -> Result<CopyOutcome, Fault> {
+        let Some(row) = self.row(job).await? else { return Ok(CopyOutcome::KeepingOff) };
+        let (origin, class) = (format!("{ROUTE_PREFIX}{}", self.route.config.name), RefusalCode::UNSENDABLE.class.0);
+        let why = SetAside { origin, class, reason: shortened(reason.to_owned()), at: row.received_at };
+        match self.services.store.keep_rejected(row, why).await {
+            Ok(Enqueued::Stored(_)) => Ok(CopyOutcome::Stored),
+            Ok(_) => Ok(CopyOutcome::Duplicate),
+            Err(error) => Err(self.no_room(&error)),
         }
+    }
+
+    fn no_room(&self, error: &StoreError) -> Fault {
+        let StoreError::QueueFull { quota, .. } = error else { return store_fault(error) };
+        let cause = format!("{UNSENDABLE} is full");
+        let replay = self.services.replay.of(None, UNSENDABLE);
+        let remedy =
+            format!("raise [store] refused_quota, or export and purge it, or remove the cause and run: {replay}");
+        Fault::new(FaultKind::Other, &cause, remedy)
+            .because(format!("{cause}: it has reached [store] refused_quota ({quota} bytes)"))
+            .edit(|it| it.effect = Some("the route's messages stay in the broker".to_owned()))
+    }
+
+    /// Returns the copy of a delivery, or `None` if the bridge keeps none.
+    async fn row(&self, job: &TranslationJob) -> Result<Option<NewMessage>, Fault> {
+        let (config, incoming) = (&self.route.config, &job.message);
+        let Some((copies, quota)) = self.queue.create().await.map_err(|error| store_fault(&error))? else {
+            return Ok(None);
+        };
         let mut message = incoming.clone();
         // A body that the route encrypts never reaches the disk as plaintext.
         let is_encrypted = matches!(config.protection, Protection::Own { encrypt: Some(_), .. });
@@ -78,28 +100,20 @@ impl UnsendableDeliveries {
                 .map_err(|error| Fault::plain(FaultKind::Other, error.to_string()))?
             {
                 Some(jwe) => message.body = jwe,
-                None => return Ok(CopyOutcome::NotStored(DiscardReason::KeepingOff)),
+                None => return Ok(None),
             }
         }
         let (connector, queue) = (config.from.connector.clone(), config.from.queue.clone());
         let frame = KeptDelivery { connector, queue, is_encrypted, message }.into_frame();
         let frame = frame.map_err(|error| Fault::plain(FaultKind::Other, error.to_string()))?;
-        let Some(row) = self.queue.row(&frame, 0, now).map_err(|error| store_fault(&error))? else {
-            return Ok(no_room);
-        };
-        // Without an id, an equal delivery may be another message.
-        let has_id = incoming.message_id.as_ref().is_some_and(|id| !id.is_empty());
-        let key =
-            BrokerMessageKey { key: self.fingerprinter.of_route(incoming), may_be_repeated: incoming.redelivered };
-        let row = NewMessage { foreign: has_id.then_some(key), ..row };
-        let (origin, class) = (format!("{ROUTE_PREFIX}{}", config.name), RefusalCode::UNSENDABLE.class.0);
-        let why = SetAside { origin, class, reason: shortened(reason.to_owned()), at: now };
-        match self.services.store.restore(row, Some(why)).await {
-            Ok(Enqueued::Stored(_)) => Ok(CopyOutcome::Stored),
-            Ok(_) => Ok(CopyOutcome::Duplicate),
-            Err(StoreError::QueueFull { .. }) => Ok(no_room),
-            Err(error) => Err(store_fault(&error)),
-        }
+        // An empty queue takes a message of any size.
+        let quota = quota.max(frame.len() as u64);
+        Ok(Some(NewMessage {
+            foreign: Some(self.fingerprinter.key_of_rejected(incoming)),
+            // Further returns could use up the delivery limit, also that of the good messages behind it.
+            queue_quota: if job.has_gone_back { u64::MAX } else { quota },
+            ..NewMessage::plain(copies, 0, frame, self.services.clock.unix_now())
+        }))
     }
 
     fn report(&self, incoming: &IncomingMessage, fault: &Fault, copy: CopyOutcome) {
@@ -118,14 +132,16 @@ impl UnsendableDeliveries {
             .clone()
             .map(|remedy| RefusalAdvice { cause: format!("cannot send a message: {}", public.cause), remedy });
         let cause = RefusalCause { outcome: word, advice, setting: None, dependency: Dependency::ReturnRoute };
-        let fate = if matches!(copy, CopyOutcome::NotStored(_)) {
-            Fate::Discarded
-        } else {
-            Fate::Kept { queue: Some(UNSENDABLE), reason }
+        let fate = match copy {
+            CopyOutcome::Stored => Some(Fate::Kept { queue: Some(UNSENDABLE), reason }),
+            CopyOutcome::Duplicate => None,
+            CopyOutcome::KeepingOff => Some(Fate::Discarded),
         };
-        services.counters.refusal_causes.note(&config.name, &cause, None, fate);
+        if let Some(fate) = fate {
+            services.counters.refusal_causes.note(&config.name, &cause, None, fate);
+        }
         services.counters.rejected(&config.name, word, class);
-        let kept_in = (!matches!(copy, CopyOutcome::NotStored(_))).then_some(UNSENDABLE);
+        let kept_in = (!matches!(copy, CopyOutcome::KeepingOff)).then_some(UNSENDABLE);
         let replay = kept_in.map(|queue| services.replay.of(Some(&config.name), queue));
         // Left out for the default exchange.
         let exchange = Some(incoming.address.exchange.as_str()).filter(|exchange| !exchange.is_empty());
@@ -138,8 +154,8 @@ impl UnsendableDeliveries {
             fault.reveal()
         );
         services.counters.taps.offer(&config.name, || tap::refused_delivery(incoming, reason));
-        if let CopyOutcome::NotStored(why) = copy {
-            services.balances.discard(account(), Some(&config.name), &identity_of(incoming), why);
+        if matches!(copy, CopyOutcome::KeepingOff) {
+            services.balances.discard(account(), Some(&config.name), &identity_of(incoming), DiscardReason::KeepingOff);
         }
     }
 }

@@ -13,8 +13,6 @@
 //! 6. Only the bridge that has recorded a message keeps a copy. The others relay its final acknowledgment in a [`Note`].
 //! 7. A bridge records a message in a new sequence only when its earlier sequences have no open record. The destination
 //!    acknowledges only the latest sequence of a sender, so a takeover of an earlier one would never end.
-//! 8. A bridge consumes with the prefetch that the stream names, so that a takeover gets all returned messages at once.
-//!    Only version 0.6 raises it.
 
 mod entry;
 mod note;
@@ -28,4 +26,4 @@ pub(crate) use self::note::{Note, Presence, Role};
 #[cfg(test)]
 pub(crate) use self::state::tests::sends;
 pub(crate) use self::state::{Ledger, ListedMessage};
-pub(crate) use self::tail::{MIN_SETTLED, Tail};
+pub(crate) use self::tail::Tail;

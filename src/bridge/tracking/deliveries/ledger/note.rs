@@ -37,10 +37,6 @@ pub(crate) struct Presence {
     pub(crate) term: Option<u64>,
     /// See [`Ledger::is_idle`](super::Ledger::is_idle).
     pub(crate) is_idle: bool,
-    /// See [`Ledger::prefetch`](super::Ledger::prefetch). `None` from a bridge that would not use it, because it has
-    /// `from.prefetch` or a version before 0.6, and in a farewell that changes nothing.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) prefetch: Option<u16>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,7 +90,7 @@ mod tests {
         let decode = |json: &str| Note::decode(&[&[0; HEADER_BYTES + ZEROS], json.as_bytes(), &[0; 4]].concat());
         assert_eq!(decode(r#"{"final-acks":[["id",7]]}"#), Some(Note::FinalAcks(vec![("id".to_owned(), 7)])));
         let presence = r#"{"presence":{"guid":"","name":"","process":0,"role":"gone","settings":{},"term":null,
-            "is_idle":false,"later":1}}"#;
+            "is_idle":false,"prefetch":6000,"later":1}}"#;
         assert_eq!(decode(presence), Some(Note::Presence(Presence { role: Role::Gone, ..Presence::default() })));
         assert_eq!(decode(r#"{"later":1}"#), None);
     }

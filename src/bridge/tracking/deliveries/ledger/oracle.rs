@@ -20,7 +20,7 @@ pub fn check_ledger(mut input: &[u8]) {
                 ledger.apply(&entry);
             } else if let Some(note) = Note::decode(&bytes) {
                 assert_eq!(Note::decode(&note.encode(entry.queue, entry.writer)).as_ref(), Some(&note));
-                ledger.apply_note(&note, entry.writer);
+                ledger.apply_note(&note);
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Bound;
 
-use super::{Change, Entry, EntryKind, Note, Presence, Role, SentMessage};
+use super::{Change, Entry, EntryKind, Note, SentMessage};
 use crate::bridge::tracking::deliveries::tracker::SendOutcome;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, TxSequenceId};
 
@@ -54,11 +54,6 @@ pub(crate) struct Ledger {
     /// The bridges of which a `Join` was read.
     joined: HashSet<Guid>,
     notes_in_a_row: u32,
-    prefetch: Option<u16>,
-    /// The writer that has last claimed or consumed the queue.
-    consumer: u64,
-    /// The number of records since a note has named the prefetch.
-    records_since_prefetch: usize,
     settlements: u64,
 }
 
@@ -73,7 +68,6 @@ impl Ledger {
         }
         self.joined.extend((entry.kind == EntryKind::Join).then_some(entry.bridge));
         self.notes_in_a_row = 0;
-        self.records_since_prefetch += entry.sent.len();
         let held = Term::Held(entry.bridge, entry.writer);
         let has_records = !entry.sent.is_empty();
         self.term = match (entry.kind, self.term) {
@@ -94,11 +88,10 @@ impl Ledger {
     }
 
     /// Applies the next note. Returns the records whose final acknowledgment it has brought.
-    pub(crate) fn apply_note(&mut self, note: &Note, writer: u64) -> Vec<ListedMessage> {
+    pub(crate) fn apply_note(&mut self, note: &Note) -> Vec<ListedMessage> {
         self.notes_in_a_row = self.notes_in_a_row.saturating_add(1);
         match note {
             Note::Presence(presence) => {
-                self.apply_prefetch(presence, writer);
                 if let (Term::Unknown | Term::Assumed(_), Some(writer)) = (self.term, presence.term) {
                     self.term = Term::Assumed(writer);
                 }
@@ -113,28 +106,6 @@ impl Ledger {
                 acks.iter().filter_map(apply).collect()
             }
         }
-    }
-
-    /// Any note can raise the prefetch. Only the farewell of the last consumer lowers it, because a note of another writer
-    /// can come late, when the larger one is in use.
-    fn apply_prefetch(&mut self, presence: &Presence, writer: u64) {
-        if matches!(presence.role, Role::Claiming | Role::Consuming) {
-            self.consumer = writer;
-        }
-        if presence.prefetch.is_some() {
-            let may_lower = presence.role == Role::Gone && self.consumer == writer;
-            self.prefetch = if may_lower { presence.prefetch } else { presence.prefetch.max(self.prefetch) };
-            self.records_since_prefetch = 0;
-        }
-    }
-
-    /// Returns the prefetch of the next consumer. Notes repeat it, so that the [`Tail`](super::Tail) has it.
-    pub(crate) const fn prefetch(&self) -> Option<u16> {
-        self.prefetch
-    }
-
-    pub(crate) const fn records_since_prefetch(&self) -> usize {
-        self.records_since_prefetch
     }
 
     /// Returns the writer whose term it is, or 0 if the last term has ended. Notes repeat it, because they can be all
@@ -260,6 +231,7 @@ const fn position(sent: &SentMessage) -> (Guid, TxSequenceId, u32) {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::bridge::tracking::deliveries::ledger::Presence;
 
     fn id(bridge: u8, ordinal: u32) -> MessageId {
         MessageId { source: Guid::from_wire([bridge; 16]), ordinal }
@@ -302,26 +274,10 @@ pub(super) mod tests {
     #[test]
     fn a_note_shows_the_term_when_nothing_else_is_left() {
         let mut ledger = Ledger::default();
-        ledger.apply_note(&Note::Presence(Presence { term: Some(2), ..Presence::default() }), 1);
+        ledger.apply_note(&Note::Presence(Presence { term: Some(2), ..Presence::default() }));
         assert!(ledger.is_used() && ledger.is_idle());
         ledger.apply(&sends(2, 1));
         assert_eq!((numbers(&ledger), ledger.is_idle()), (vec![1], false));
-    }
-
-    #[test]
-    fn only_the_last_consumer_lowers_the_prefetch() {
-        let mut ledger = Ledger::default();
-        let mut after = |writer, role, prefetch| {
-            ledger.apply_note(&Note::Presence(Presence { role, prefetch, ..Presence::default() }), writer);
-            ledger.prefetch()
-        };
-        assert_eq!(after(1, Role::Consuming, Some(4)), Some(4));
-        assert_eq!(after(1, Role::Gone, Some(64)), Some(64));
-        assert_eq!(after(2, Role::Standby, Some(4)), Some(64), "that standby had not read the farewell");
-        assert_eq!(after(2, Role::Claiming, Some(64)), Some(64));
-        assert_eq!(after(1, Role::Gone, Some(4)), Some(64), "the other bridge may consume by now");
-        assert_eq!(after(2, Role::Gone, None), Some(64));
-        assert_eq!(after(2, Role::Gone, Some(4)), Some(4));
     }
 
     #[test]

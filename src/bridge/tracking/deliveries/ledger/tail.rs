@@ -11,8 +11,8 @@ use super::state::MAX_RECORDS;
 use super::{Change, Entry, Note};
 use crate::mqqb::wire::{Guid, MessageId};
 
-/// Twice the default prefetch, which another bridge may have. A note names a larger one within this many records.
-pub(crate) const MIN_SETTLED: usize = 4096;
+/// Twice the default prefetch, which another bridge may have.
+const MIN_SETTLED: usize = 4096;
 
 #[derive(Debug)]
 pub(crate) struct Tail {
@@ -43,7 +43,6 @@ impl Tail {
                 Ok(entry) if entry.is_note() => {
                     if let Some(Note::Presence(presence)) = Note::decode(&bytes) {
                         self.count += usize::from(presence.is_idle);
-                        self.wanted = self.wanted.max(presence.prefetch.unwrap_or(0).into());
                     }
                 }
                 Ok(entry) => {
@@ -95,12 +94,6 @@ mod tests {
         let open = (0..5000).map(|number| sends(2, number).encode());
         assert_eq!(length(None, open.chain(settled(1, 5000))), 5000 + 2 * MIN_SETTLED);
         assert_eq!([false, true].map(|is_idle| length(None, presence(is_idle))), [5000, MIN_SETTLED]);
-    }
-
-    #[test]
-    fn the_tail_covers_a_raised_prefetch() {
-        let raised = Note::Presence(Presence { prefetch: Some(6000), ..Presence::default() }).encode(0, 0);
-        assert_eq!(length(None, settled(1, 2000).chain([raised]).chain(settled(2, 5000))), 1 + 2 * 6000);
     }
 
     #[test]

@@ -42,7 +42,8 @@ pub(crate) enum Admission {
 
 impl DeliveryTracker {
     pub(crate) fn evidence(&self, id: ChannelId, delivery: &DeliveryIdentity) -> Evidence {
-        let Some(source) = self.channels.get(&id).map(|channel| channel.options.source) else { return Evidence::New };
+        let Some(options) = self.channels.get(&id).map(|channel| channel.options) else { return Evidence::New };
+        let source = options.source;
         let is_republished = delivery.has_id && delivery.republished;
         let redelivered = delivery.attempt.redelivered;
         if redelivered == Some(false) && !is_republished {
@@ -85,6 +86,8 @@ impl DeliveryTracker {
                 Evidence::Candidate(entry.record.number)
             }
             None if is_flagged && awaited.is_none() && requeued == Some(true) => Evidence::Requeued,
+            // A bridge that has cancelled its consumer can lose its settlements after its successor has made many more.
+            Some(entry) if is_flagged && options.is_shared => Evidence::Doubt(awaited.unwrap_or(entry.record.number)),
             _ => awaited.map_or(Evidence::New, Evidence::Doubt),
         }
     }

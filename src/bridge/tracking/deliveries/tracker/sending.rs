@@ -45,15 +45,27 @@ impl DeliveryTracker {
     }
 
     /// Notes that a row is sent. Returns its source if a shared ledger lists it.
-    pub(crate) fn on_sent(&mut self, row: RowKey, now: Moment) -> Option<Source> {
+    pub(crate) fn on_sent(&mut self, row: RowKey) -> Option<Source> {
         let entry = self.entries.get_mut(self.by_row.get(&row)?)?;
         entry.row = RowState::Sent(row);
-        let source = entry.listed_id.map(|_| entry.source());
-        if let (Some(channel), Some(false)) = (entry.channel, entry.attempt.redelivered) {
-            let order = entry.order;
-            self.begin_stall(channel, order, now);
+        entry.listed_id.map(|_| entry.source())
+    }
+
+    /// Handles the session acknowledgment of a transactional message. A "safe" route then takes the message over from the
+    /// broker, so that its prefetch does not wait for the order acknowledgment. The row stays until that comes.
+    pub(crate) fn on_received(&mut self, row: RowKey, now: Moment) {
+        let Some(&number) = self.by_row.get(&row) else { return };
+        let channel = self.entries.get(&number).and_then(|entry| self.channels.get_mut(&entry.channel?));
+        if let Some(channel) = channel.filter(|it| it.options.settle_after.is_some()) {
+            channel.last_received = Some(row);
+            self.settle(number, now);
         }
-        source
+    }
+
+    /// Whether the failure of a row would reject a delivery that was rejected before. The bridge has its copy from then.
+    pub(crate) fn would_reject_again(&self, row: RowKey) -> bool {
+        let entry = self.entry_at(row).filter(|it| it.attempt.was_rejected && !it.receipts.is_empty());
+        entry.and_then(|it| self.channels.get(&it.channel?)).is_some_and(|it| it.options.settle_after.is_none())
     }
 
     /// Forgets a queue's removed rows. Called when its sender holds no rows in memory and is about to read.
@@ -84,9 +96,6 @@ impl DeliveryTracker {
             (entry.row, entry.outcome) = (RowState::Gone, outcome);
             let is_returned = !entry.is_settled && entry.receipts.is_empty();
             self.sources.entry(entry.source()).or_default().finished += 1;
-            if let Some(channel) = entry.channel {
-                self.end_stall(channel, outcome, now);
-            }
             if outcome != SendOutcome::Delivered {
                 self.set_flag(number, DeliveryRecord::UNDELIVERED);
             }

@@ -24,12 +24,23 @@ impl Channel {
     /// A round trip is needless while an open delivery can serve as the proof.
     fn is_round_trip_due(&self) -> bool {
         self.round_trip == RoundTrip::Needed
+            && self.held.is_none()
             && self.settling.is_empty()
             && (self.withheld.is_some() || self.open.is_empty())
     }
 }
 
 impl DeliveryTracker {
+    /// While `holds`, a channel's settlements do not reach the broker. To the tracker they are like those in transit.
+    pub(crate) fn hold_settlements(&mut self, id: ChannelId, holds: bool) {
+        let Some(channel) = self.channels.get_mut(&id) else { return };
+        if holds {
+            channel.held.get_or_insert_default();
+        } else if let Some(held) = channel.held.take() {
+            self.actions.extend(held.into_iter().chain([Action::WakeConsumer(id)]));
+        }
+    }
+
     /// Whether the consumer has to make a round trip now, and then call [`Self::on_round_trip`].
     pub(crate) fn begin_round_trip(&mut self, id: ChannelId) -> bool {
         let channel = self.channels.get_mut(&id).filter(|channel| channel.is_round_trip_due());
@@ -106,7 +117,11 @@ impl DeliveryTracker {
         let rejects = entry.outcome == SendOutcome::DeadLetter && channel.options.settle_after.is_none();
         let action =
             |receipt| if rejects { Action::Reject(receipt, UNDELIVERED.to_owned()) } else { Action::Accept(receipt) };
-        self.actions.extend(std::mem::take(&mut entry.receipts).into_iter().map(action));
+        let settlements = std::mem::take(&mut entry.receipts).into_iter().map(action);
+        match &mut channel.held {
+            Some(held) => held.extend(settlements),
+            None => self.actions.extend(settlements),
+        }
         if channel.is_round_trip_due() {
             self.actions.push_back(Action::WakeConsumer(id));
         }

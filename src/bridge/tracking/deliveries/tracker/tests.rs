@@ -63,7 +63,7 @@ fn store(tracker: &mut DeliveryTracker, channel: ChannelId, identity: DeliveryId
 }
 
 fn send(tracker: &mut DeliveryTracker, channel: ChannelId, identity: DeliveryIdentity) -> Option<RowKey> {
-    store(tracker, channel, identity).inspect(|row| _ = tracker.on_sent(*row, Moment::ZERO))
+    store(tracker, channel, identity).inspect(|row| _ = tracker.on_sent(*row))
 }
 
 /// Returns whether the message was new.
@@ -232,7 +232,8 @@ fn refused_messages_do_not_displace_an_earlier_one_whose_settlement_may_be_lost(
 
 #[test]
 fn a_redelivery_on_the_same_channel_needs_a_sign_that_it_is_the_same_message() {
-    let flagged = |count, serial| Attempt { redelivered: Some(true), count, returns: count, serial };
+    let flagged =
+        |count, serial| Attempt { redelivered: Some(true), count, returns: count, serial, was_rejected: false };
     for (earlier, later, is_new) in [
         (first(1).attempt, flagged(0, None), false),
         (flagged(1, None), flagged(2, None), false),

@@ -41,7 +41,7 @@ fn record(number: u8) -> SentMessage {
 }
 
 /// Returns the state of a bridge that has recorded these messages, and whose disk is older than they are.
-pub(crate) fn restored_after(messages: u8) -> Sharing {
+fn restored_after(messages: u8) -> Sharing {
     let (mut sharing, hello) = Sharing::new(0, BRIDGE, 2, SEQUENCE.timestamp + 1, Presence::default());
     let join = Entry { kind: EntryKind::Join, writer: 1, ..Entry::decode(&hello).unwrap() };
     let update = Entry { kind: EntryKind::Update, sent: (1..=messages).map(record).collect(), ..join.clone() };

@@ -1,0 +1,72 @@
+//! Stops the deliveries at a full quota without returning any. The route stores those that are on their way.
+//!
+//! Over AMQP 0-9-1, each settlement brings a further delivery, and a consumer can only be cancelled once none is on its
+//! way. So the settlements are withheld until then.
+
+use super::{Action, Consumer, PROBATION_AFTER_FULL};
+use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;
+use crate::mqqb::Moment;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flow {
+    Open,
+    /// The connector gives the broker no further credit, which needs nothing else.
+    WithoutCredit,
+    /// Deliveries may be on their way.
+    Pausing,
+    WindowArrived,
+    Cancelling,
+    /// The last delivery has come. The channel ends when all are settled.
+    Cancelled,
+}
+
+/// What to ask of the inlet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FlowAction {
+    /// Answer with [`Flow::WithoutCredit`] or [`Flow::WindowArrived`], unless `Resume` comes first.
+    Pause,
+    Resume,
+    /// Answer with [`Flow::Cancelled`].
+    Cancel,
+}
+
+impl<P> Consumer<P> {
+    /// Notes whether a quota is full.
+    pub(crate) fn set_full(&mut self, is_full: bool, now: Moment) {
+        if std::mem::replace(&mut self.is_full, is_full) != is_full {
+            self.was_full = true;
+            self.healthy_at = (!is_full).then(|| now + PROBATION_AFTER_FULL);
+        }
+    }
+
+    pub(super) fn poll_flow(&mut self, tracker: &mut DeliveryTracker) -> Option<Action<P>> {
+        let (flow, action) = match (self.flow, self.is_full || self.stop_requested_at.is_some()) {
+            (Flow::Open, true) => (Flow::Pausing, FlowAction::Pause),
+            (Flow::WithoutCredit | Flow::Pausing | Flow::WindowArrived, false) => (Flow::Open, FlowAction::Resume),
+            (Flow::WindowArrived, true) if self.may_cancel(tracker) => (Flow::Cancelling, FlowAction::Cancel),
+            _ => return None,
+        };
+        self.set_flow(flow, tracker);
+        Some(Action::Flow(action))
+    }
+
+    pub(super) fn set_flow(&mut self, flow: Flow, tracker: &mut DeliveryTracker) {
+        self.flow = flow;
+        tracker.hold_settlements(self.channel, matches!(flow, Flow::Pausing | Flow::WindowArrived | Flow::Cancelling));
+    }
+
+    /// Returns when a requested stop begins to drain the channel. It lets a pause finish first: the withheld settlements
+    /// would bring further deliveries, which would go back.
+    pub(super) fn stops_at(&self) -> Option<Moment> {
+        let has_all = matches!(self.flow, Flow::WithoutCredit | Flow::Cancelled) && self.backlog.deliveries.is_empty();
+        let at = self.stop_requested_at?;
+        Some(if has_all || self.blockage.exists() { at } else { at + self.options.drain_timeout / 2 })
+    }
+
+    /// Another bridge takes over a queue that has no consumer. So a "confirmed" route keeps its place until the destination
+    /// has its messages, which would otherwise be overtaken.
+    fn may_cancel(&self, tracker: &mut DeliveryTracker) -> bool {
+        self.options.channel.settle_after.is_some()
+            || self.backlog.deliveries.is_empty() && tracker.is_finished(self.channel)
+    }
+}
