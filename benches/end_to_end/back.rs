@@ -43,7 +43,7 @@ pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mu
     let bare = relay_row(queue, messages, table).await;
     let chosen = text("MQBRIDGE_BENCH_CASES", "at once,500 ms,shared,prefetch 20000");
     for (name, order_acks, shared) in TRANSACTIONAL_CASES.into_iter().filter(|case| chosen.contains(case.0)) {
-        // A large window needs many messages, because the last acknowledgment comes late too.
+        // A fast route needs many messages, because the last acknowledgment comes late too.
         let is_long = order_acks == OrderAckMode::Timer && shared != Some("") && BODY.len() <= 1024;
         for program in Program::all() {
             let ledger = format!("acknowledge = 'confirmed'\nledger = '{}.{}'", queue.name, rand::random::<u32>());
