@@ -76,14 +76,14 @@ impl World<'_> {
         if self.random.random_ratio(2, 3) {
             self.recover()?;
         }
-        case.steps.iter().try_for_each(|step| self.take(*step, case))?;
+        case.steps.iter().try_for_each(|step| self.take(*step))?;
         self.recover()
     }
 
-    pub(super) fn take(&mut self, step: Step, case: &Case) -> Result<(), Violation> {
+    pub(super) fn take(&mut self, step: Step) -> Result<(), Violation> {
         match step {
             Step::Trickle => self.trickle(),
-            Step::Silence(seconds) => self.be_silent(seconds, case.has_short_consumer_timeout),
+            Step::Silence(seconds) => self.be_silent(seconds),
             Step::Disturbance(disturbance) => self.disturb(disturbance),
             Step::Flapping(flapping) => self.flap(flapping),
         }
@@ -101,13 +101,13 @@ impl World<'_> {
         self.wait_for_rest()
     }
 
-    fn be_silent(&mut self, seconds: u32, has_short_consumer_timeout: bool) -> Result<(), Violation> {
+    fn be_silent(&mut self, seconds: u32) -> Result<(), Violation> {
         self.recover()?;
         self.note("silence");
         let began = Instant::now();
         self.expect_no_failure(|world| {
             world.pass(seconds);
-            if has_short_consumer_timeout {
+            if world.has_short_consumer_timeout {
                 sleep((SHORT_CONSUMER_TIMEOUT + Duration::from_secs(3)).saturating_sub(began.elapsed()));
             }
         })
@@ -303,7 +303,21 @@ impl World<'_> {
         if party(fault).iter().any(|word| words.iter().any(|words| words.contains(word))) {
             return Ok(());
         }
+        // The broker's timeout may just have freed the messages, so that the route is about to take them.
+        if is_held && self.has_short_consumer_timeout && self.moves_soon(index) {
+            return Ok(());
+        }
         Err(Violation::Truth(format!("route {index} is stuck by {fault:?}, but the problems are {words:?}")))
+    }
+
+    fn moves_soon(&mut self, index: usize) -> bool {
+        let (before, mut deadline) = (self.progress()[index], Deadline::start(self));
+        while before.is_waiting && self.progress()[index] == before {
+            if !deadline.wait(self) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Waits until every route has delivered a further message and has nothing left, and until the problems are gone.

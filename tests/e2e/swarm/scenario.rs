@@ -61,7 +61,7 @@ pub(super) fn check_on(brokers: Brokers<'_>, case: &Case, steps: impl FnOnce(&mu
 }
 
 pub(super) fn check_step(case: &Case, step: Step) {
-    check(case, |world| world.recover().and_then(|()| world.take(step, case)));
+    check(case, |world| world.recover().and_then(|()| world.take(step)));
 }
 
 pub(super) fn disturbance(fault: Fault, action: Option<Action>, seconds: u32) -> Step {

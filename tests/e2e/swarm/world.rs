@@ -38,6 +38,7 @@ pub(super) struct World<'a> {
     pub(super) is_broker_usable: bool,
     /// A frozen broker sends no heartbeats.
     pub(super) is_broker_frozen: bool,
+    pub(super) has_short_consumer_timeout: bool,
     /// When connections became half open, by the real clock and by `skipped`, if the broker is to notice that.
     pub(super) severed_at: Option<(Instant, u32)>,
     pub(super) scope: Scope,
@@ -75,6 +76,7 @@ impl<'a> World<'a> {
             client,
             is_broker_usable: true,
             is_broker_frozen: false,
+            has_short_consumer_timeout: case.has_short_consumer_timeout,
             severed_at: None,
             scope,
             random,
