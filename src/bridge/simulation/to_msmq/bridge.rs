@@ -163,8 +163,13 @@ impl Bridge {
         self.disk.bodies(queue).chain(takeover.into_iter().flat_map(|session| session.bodies.clone())).collect()
     }
 
+    /// Returns the places of the messages that it has not settled yet.
+    pub(super) fn deliveries(&self, queue: usize, world: &World) -> impl Iterator<Item = u32> {
+        self.process.iter().flat_map(move |it| world.broker.unsettled(it.consumers[queue].channel()))
+    }
+
     pub(super) fn holds_deliveries(&self, queue: usize, world: &World) -> bool {
-        self.process.as_ref().is_some_and(|it| world.broker.unsettled(it.consumers[queue].channel()).next().is_some())
+        self.deliveries(queue, world).next().is_some()
     }
 
     /// Whether the gate of a route is shut, with a fault whose reason contains these words.

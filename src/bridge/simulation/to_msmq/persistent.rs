@@ -13,7 +13,7 @@ use super::{Duplicates, Fault, Flaws, MESSAGES, ONE_BRIDGE, Scenario};
 
 const SEEDS: u64 = 200;
 /// Each of these has found a fault, so they always run. A change of the draws has to find them again.
-const REGRESSIONS: [u64; 1] = [168];
+const REGRESSIONS: [u64; 4] = [168, 2_003_879, 2_008_926, 2_017_662];
 /// The most seconds that Windows takes for a message while it reads.
 const SLOWEST_READ: u64 = 8;
 /// A link that carries a message in five seconds.

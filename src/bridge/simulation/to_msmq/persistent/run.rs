@@ -218,8 +218,12 @@ impl Run {
         });
     }
 
+    /// A link without credit stays the queue's single active consumer, so the room of another bridge does not help.
     fn is_done_or_full(&self, queue: usize) -> bool {
-        self.world.broker.bodies(queue).next().is_none() || self.bridges.iter().all(|it| Self::lacks_room(it, queue))
+        let mut full = self.bridges.iter().filter(|it| Self::lacks_room(it, queue));
+        self.world.broker.bodies(queue).next().is_none()
+            || full.clone().count() == self.bridges.len()
+            || self.world.scenario.has_credit && full.any(|it| it.consumes(queue, &self.world))
     }
 
     fn is_done(&self, queue: usize) -> bool {
@@ -289,8 +293,11 @@ impl Run {
 
     fn check_reports(&mut self) {
         let now = self.world.now;
+        // Such a route reports its destination instead, and does not consult its gate.
+        let is_unreachable = self.world.scenario.settle_after.is_none() && now < self.world.windows.off_until;
         for queue in 0..QUEUES {
-            if self.bridges.iter().all(|bridge| !bridge.reports(queue, "is full") || Self::lacks_room(bridge, queue)) {
+            let is_true = |bridge: &Bridge| !bridge.reports(queue, "is full") || Self::lacks_room(bridge, queue);
+            if is_unreachable || self.bridges.iter().all(is_true) {
                 self.true_at[queue] = now;
             }
             assert!(now < self.true_at[queue] + REPORT_DELAY, "route {queue} reports a full queue at {now:?}");
@@ -324,7 +331,11 @@ impl Run {
             let other = &self.bridges[1 - index];
             let other_sends =
                 other.consumes(queue, &self.world) || !is_consuming && other.disk.bodies(queue).next().is_some();
+            // A cancelled consumer may still be storing its window.
+            let unsettled = self.bridges[index].deliveries(queue, &self.world);
+            let unsettled: Vec<_> = unsettled.filter(|_| other.consumes(queue, &self.world)).collect();
             let World { audit, broker, .. } = &mut self.world;
+            audit.exposed[queue].extend(unsettled.into_iter().map(|body| (body, "second-bridge")));
             for body in self.bridges[index].disk.bodies(queue) {
                 audit.exposed[queue].extend(other_sends.then_some((body, "second-bridge")));
                 audit.in_doubt[queue].extend((!is_consuming && broker.has(queue, body)).then_some(body));

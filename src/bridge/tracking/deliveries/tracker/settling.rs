@@ -79,6 +79,8 @@ impl DeliveryTracker {
             if is_last && is_latest && !entry.is_settled && channel.round_trip != RoundTrip::NotNeeded {
                 channel.withheld = Some(number);
                 self.actions.push_back(Action::WakeConsumer(id));
+                // A later sequence waits for this outcome, and a pause at a quota waits for that sequence.
+                self.append_change_of(number, Change::Finished(entry.outcome));
                 // This delivery is now the proof for the one that was withheld.
                 if let Some(other) = other {
                     self.settle(other, now);
