@@ -32,6 +32,8 @@ pub(super) struct Intake {
     options: ReturnOptions,
     fingerprinter: Fingerprinter,
     gate: RouteGate,
+    /// When the process has started.
+    started_at: Moment,
     /// `None` while it does not consume.
     channel: Option<u64>,
     /// Whether the gate has permitted a subscription that has not begun yet.
@@ -100,6 +102,7 @@ impl Intake {
             options,
             fingerprinter,
             gate: RouteGate::load(queue, gate_options, disk, world),
+            started_at: now,
             channel: None,
             is_subscribing: false,
             awaited_flow: None,
@@ -387,8 +390,9 @@ impl Intake {
             }
             self.gate.take(io);
         } else {
-            let link =
-                self.link.get_or_insert_with(|| LedgerLink::open(self.queue.0 as usize, &self.fingerprinter, io));
+            let link = self.link.get_or_insert_with(|| {
+                LedgerLink::open(self.queue.0 as usize, &self.fingerprinter, self.started_at, io)
+            });
             let Some(state) = link.catch_up(io.world) else { return };
             assert!(io.tracker.check_ledger(source, state.ledger()));
             if state.is_stamp_taken() {

@@ -73,9 +73,10 @@ impl TakeoverSession {
 }
 
 impl LedgerLink {
-    pub(super) fn open(queue: usize, fingerprinter: &Fingerprinter, io: &mut Io<'_>) -> Self {
+    pub(super) fn open(queue: usize, fingerprinter: &Fingerprinter, started_at: Moment, io: &mut Io<'_>) -> Self {
+        let process = (started_at.since_start().as_millis() as u64) << 8 | io.address as u64;
         let writer = io.world.rng.random();
-        let presence = Presence { guid: io.disk.guid.to_string(), process: writer, ..Presence::default() };
+        let presence = Presence { guid: io.disk.guid.to_string(), process, ..Presence::default() };
         let (sharing, hello) = Sharing::new(fingerprinter.queue(), io.disk.guid, writer, io.disk.stamp(), presence);
         io.world.streams[queue].append(writer, hello);
         Self { queue, writer, offset: 0, greeting: Some(sharing), takeover: None }

@@ -67,7 +67,12 @@ impl Run {
         println!("{:?}: {episode:?}", self.world.now);
         self.has_failed =
             matches!(episode.condition, Condition::WindowsOff | Condition::WindowsSilent | Condition::KeyMissing);
+        // When the link without credit ends, the other bridge gets a window, and returns it because it is stopped too.
+        let stops_second_bridge = self.world.scenario.has_credit
+            && self.bridges.len() > 1
+            && matches!(episode.condition, Condition::Unread(_) | Condition::ClientGone);
         let is_calm = !self.has_failed
+            && !stops_second_bridge
             && episode.failure.is_none()
             && episode.incident.is_none()
             && !matches!(episode.condition, Condition::DiskFull | Condition::SmallDisk);
@@ -213,9 +218,14 @@ impl Run {
 
     /// Waits until each route is done or has stopped at its quota, and holds no delivery.
     fn wait_for_stop(&mut self) {
-        self.demand_progress(false, |run, queue| {
+        let has_stopped = |run: &Self, queue| {
             run.is_done_or_full(queue) && !run.bridges.iter().any(|bridge| bridge.holds_deliveries(queue, &run.world))
-        });
+        };
+        self.demand_progress(false, has_stopped);
+        // One route may have resumed while the other was awaited.
+        while !(0..QUEUES).all(|queue| has_stopped(self, queue)) {
+            self.demand_progress(false, has_stopped);
+        }
     }
 
     /// A link without credit stays the queue's single active consumer, so the room of another bridge does not help.
