@@ -127,8 +127,8 @@ struct Scenario {
     has_shared_ledger: bool,
     /// Whether the queues lack a single active consumer. A late redelivery is then overtaken.
     has_competing_consumers: bool,
-    /// Whether a cancelled consumer counts until it has settled its deliveries, as on a quorum queue but not a classic one.
-    counts_cancelled_consumers: bool,
+    /// A classic queue no longer counts a cancelled consumer that holds deliveries, and returns messages to their places.
+    is_classic: bool,
     loses_order_acks: bool,
     /// Whether Windows answers a message of an obsolete sequence with an order acknowledgment, as MS-MQQB says.
     answers_obsolete: bool,
@@ -290,7 +290,7 @@ const ONE_BRIDGE: Scenario = Scenario {
     duplicates: Duplicates::OnePerChannelWithoutId,
     has_shared_ledger: false,
     has_competing_consumers: false,
-    counts_cancelled_consumers: true,
+    is_classic: false,
     loses_order_acks: false,
     answers_obsolete: true,
     unsendable: Unsendable::Absent,
@@ -310,6 +310,8 @@ const ONE_BRIDGE: Scenario = Scenario {
 const REJECTING: Scenario = Scenario {
     faults: &[Fault::Crash, Fault::Restart, Fault::Reload, Fault::BrokerCut, Fault::WindowsOff, Fault::StoreFull],
     unsendable: Unsendable::KeptUpTo(usize::MAX),
+    // A rejected delivery has no record, so it hides the redelivery that would prove those before it.
+    duplicates: Duplicates::ReportedWithoutId,
     has_dead_letter_exchange: false,
     ..ONE_BRIDGE
 };
@@ -350,11 +352,11 @@ fn failures_at_a_full_quota_cause_no_further_duplicates() {
     let faults = &[PowerLoss, UnnoticedCut, Stall, Severed, Crash, WindowsOff];
     for has_credit in [false, true] {
         let full = Scenario { quota: 3, has_credit, ..ONE_BRIDGE };
-        simulate(Scenario { duplicates: Duplicates::ReportedWithoutId, ..full });
+        simulate(full);
         simulate(Scenario { faults, duplicates: Duplicates::ReportedWithoutId, ..full });
     }
-    for counts_cancelled_consumers in [true, false] {
-        simulate(Scenario { quota: 3, takes_turns: true, counts_cancelled_consumers, ..SHARED_LEDGER });
+    for is_classic in [false, true] {
+        simulate(Scenario { quota: 3, takes_turns: true, is_classic, ..SHARED_LEDGER });
     }
 }
 

@@ -113,7 +113,7 @@ impl Broker {
     pub(super) fn counts(&self, queue: usize) -> QueueCounts {
         let ready = self.queues[queue].values().filter(|queued| !queued.is_open).count() as u32;
         let is_settling = |it: &Channel| it.queue == queue && !it.open.is_empty();
-        let counts = |it: &Channel| it.consumes(queue) || self.scenario.counts_cancelled_consumers && is_settling(it);
+        let counts = |it: &Channel| it.consumes(queue) || !self.scenario.is_classic && is_settling(it);
         QueueCounts { ready, consumers: self.channels.values().any(counts).into() }
     }
 
@@ -233,7 +233,9 @@ impl Broker {
             return;
         }
         let mut ready: Vec<_> = self.queues[queue].iter_mut().filter(|(_, queued)| !queued.is_open).collect();
-        ready.sort_by_key(|(_, queued)| (queued.deliveries == 0, queued.turn, queued.message.priority.is_none()));
+        if !self.scenario.is_classic {
+            ready.sort_by_key(|(_, queued)| (queued.deliveries == 0, queued.turn, queued.message.priority.is_none()));
+        }
         for (&place, queued) in ready.into_iter().take(room) {
             self.next_turn += 1;
             queued.turn = self.next_turn;
