@@ -43,7 +43,10 @@ impl<P> Consumer<P> {
         let (flow, action) = match (self.flow, self.is_full || self.stop_requested_at.is_some()) {
             (Flow::Open, true) => (Flow::Pausing, FlowAction::Pause),
             (Flow::WithoutCredit | Flow::Pausing | Flow::WindowArrived, false) => (Flow::Open, FlowAction::Resume),
-            (Flow::WindowArrived, true) if self.may_cancel(tracker) => (Flow::Cancelling, FlowAction::Cancel),
+            (Flow::WindowArrived, true) if self.may_cancel(tracker) => {
+                self.sharing.iter_mut().for_each(|sharing| sharing.roster.on_cancel());
+                (Flow::Cancelling, FlowAction::Cancel)
+            }
             _ => return None,
         };
         self.set_flow(flow, tracker);

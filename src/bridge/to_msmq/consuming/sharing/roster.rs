@@ -63,6 +63,7 @@ pub(crate) struct Roster {
     /// Set between winning a claim and consuming.
     subscribe_by: Option<Moment>,
     must_subscribe: bool,
+    has_cancelled: bool,
     /// Whether another bridge may have begun to consume since the queue was last asked for its counts.
     is_contested: bool,
     counts: Option<Consumers>,
@@ -101,7 +102,11 @@ impl Roster {
     pub(super) fn on_own_presence(&mut self, role: Role, now: Moment) {
         (self.timeout_at, self.has_changed) = (None, true);
         self.peers.retain(|_, peer| now < peer.seen_at + SILENCE);
-        if role != Role::Claiming || self.own.role != Role::Claiming || self.subscribe_by.is_some() {
+        if role != Role::Claiming
+            || self.own.role != Role::Claiming
+            || self.subscribe_by.is_some()
+            || self.has_cancelled
+        {
             return;
         }
         if self.is_contested {
@@ -150,6 +155,13 @@ impl Roster {
         self.counts = None;
         self.forget_consumers();
         self.set_role(Role::Consuming);
+    }
+
+    /// Claims the queue for the rest of the channel. A classic queue does not count a cancelled consumer, although that may
+    /// still hold deliveries, which another bridge would overtake.
+    pub(crate) const fn on_cancel(&mut self) {
+        self.has_cancelled = true;
+        self.set_role(Role::Claiming);
     }
 
     /// Returns once that the bridge has to begin consuming.
@@ -243,6 +255,24 @@ mod tests {
         assert_eq!(claims_at(Role::Standby, 1), Some(65));
         assert_eq!(claims_at(Role::Standby, 0), None);
         assert_eq!(claims_at(Role::Consuming, 1), None);
+    }
+
+    #[test]
+    fn a_standby_waits_for_the_farewell_of_a_cancelled_consumer() {
+        let (now, counts) = (Moment::ZERO, Some(QueueCounts { ready: 1, consumers: 0 }));
+        let mut active = Roster::new(Presence { process: 1, ..Presence::default() });
+        let mut standby = Roster::new(Presence::default());
+        active.on_subscribed();
+        active.on_cancel();
+        let claim = active.poll(&Ledger::default(), now).unwrap();
+        active.on_own_presence(claim.role, now);
+        assert!(!active.take_turn());
+        for (note, role) in [(claim, Role::Standby), (active.farewell(), Role::Claiming)] {
+            standby.on_presence(note, 1, now);
+            standby.on_query(now);
+            standby.on_counts(counts, SILENCE, now);
+            assert_eq!(standby.own.role, role);
+        }
     }
 
     /// Three bridges ask, write, read and subscribe with random delays, and the consumer leaves now and then.
