@@ -303,6 +303,7 @@ impl Broker {
         let channel = self.channels.remove(&id)?;
         audit.in_doubt[channel.queue].extend(channel.open.intersection(&audit.sent[channel.queue]));
         audit.ended_channels[channel.queue] += 1;
+        audit.has_late_window[channel.queue] |= channel.is_cancelled && channel.closes_at.is_some();
         self.take_back(channel.queue, &channel.open, audit);
         Some(channel)
     }

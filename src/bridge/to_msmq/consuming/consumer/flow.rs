@@ -66,10 +66,11 @@ impl<P> Consumer<P> {
         Some(if has_all || self.blockage.exists() { at } else { at + self.options.drain_timeout / 2 })
     }
 
-    /// Another bridge takes over a queue that has no consumer. So a "confirmed" route keeps its place until the destination
-    /// has its messages, which would otherwise be overtaken.
+    /// The broker gives later messages to the next consumer. So a route keeps its place until a failure can no longer return
+    /// a message that is still to be sent: until all are on its disk, or with "confirmed" at the destination.
     fn may_cancel(&self, tracker: &mut DeliveryTracker) -> bool {
-        self.options.channel.settle_after.is_some()
-            || self.backlog.deliveries.is_empty() && tracker.is_finished(self.channel)
+        let is_safe = self.options.channel.settle_after.is_some();
+        self.backlog.deliveries.is_empty()
+            && if is_safe { self.storing == 0 } else { tracker.is_finished(self.channel) }
     }
 }

@@ -44,7 +44,7 @@ pub(crate) struct Presence {
 pub(crate) enum Role {
     #[default]
     Standby,
-    /// It has found the queue without a consumer.
+    /// It has found the queue without a consumer, or has cancelled its own and still holds deliveries.
     Claiming,
     Consuming,
     /// Its channel has ended.

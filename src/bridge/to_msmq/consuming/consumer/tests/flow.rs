@@ -61,6 +61,16 @@ fn room_ends_a_pause_on_the_same_channel() {
 }
 
 #[test]
+fn a_safe_route_keeps_its_consumer_until_its_window_is_stored() {
+    let mut rig = Rig::new();
+    let number = rig.submit(1).number;
+    rig.set_full(true);
+    assert!(rig.after(Event::Flow(Flow::WindowArrived)).is_none());
+    rig.tracker.on_stored(number, (QUEUE, Position::of_lowest_priority(0)), rig.now);
+    assert!(matches!(rig.after(Event::Stored { count: 1, bytes: 1 }), Some(Action::Flow(FlowAction::Cancel))));
+}
+
+#[test]
 fn a_confirmed_route_keeps_its_consumer_until_the_destination_has_its_messages() {
     let mut rig = Rig::with(None);
     let position = rig.send();
