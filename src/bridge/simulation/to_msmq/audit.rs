@@ -35,8 +35,8 @@ pub(super) struct Audit {
     pub(super) exposed: [BTreeSet<(u32, &'static str)>; QUEUES],
     /// Messages that have gone back behind others which had gone back before.
     pub(super) displaced: [BTreeSet<u32>; QUEUES],
-    /// Whether the broker has kept the window of a cancelled consumer that was gone. That acts like another consumer.
-    pub(super) has_late_window: [bool; QUEUES],
+    /// Whether a cancelled consumer has returned deliveries, which is one of the rare cases in docs/guarantees.md.
+    pub(super) has_failed_at_quota: [bool; QUEUES],
     /// How many channels the consumer timeout has closed.
     pub(super) timeouts: usize,
     /// How many deliveries have gone back.
@@ -103,7 +103,7 @@ pub(super) fn check_outcome(world: &World, bridges: &[Bridge], ids: Ids) {
                 let is_in_order = seen.last() == Some(&body)
                     || is_excused(*body, "reordering")
                     || scenario.has_competing_consumers
-                    || audit.has_late_window[queue] && audit.displaced[queue].contains(body)
+                    || audit.has_failed_at_quota[queue] && audit.displaced[queue].contains(body)
                     || audit.vanished[queue].contains(body);
                 assert!(is_in_order, "message {body} of queue {queue} was overtaken");
                 continue;

@@ -303,7 +303,7 @@ impl Broker {
         let channel = self.channels.remove(&id)?;
         audit.in_doubt[channel.queue].extend(channel.open.intersection(&audit.sent[channel.queue]));
         audit.ended_channels[channel.queue] += 1;
-        audit.has_late_window[channel.queue] |= channel.is_cancelled && channel.closes_at.is_some();
+        audit.has_failed_at_quota[channel.queue] |= channel.is_cancelled && !channel.open.is_empty();
         self.take_back(channel.queue, &channel.open, audit);
         Some(channel)
     }

@@ -61,16 +61,21 @@ impl<P> Consumer<P> {
     /// Returns when a requested stop begins to drain the channel. It lets a pause finish first: the withheld settlements
     /// would bring further deliveries, which would go back.
     pub(super) fn stops_at(&self) -> Option<Moment> {
-        let has_all = matches!(self.flow, Flow::WithoutCredit | Flow::Cancelled) && self.backlog.deliveries.is_empty();
+        // A "confirmed" route would return what came just before its cancellation, behind what the broker took back then.
+        let has_ended = self.flow == Flow::WithoutCredit || self.flow == Flow::Cancelled && self.is_safe();
+        let has_all = has_ended && self.backlog.deliveries.is_empty();
         let at = self.stop_requested_at?;
         Some(if has_all || self.blockage.exists() { at } else { at + self.options.drain_timeout / 2 })
+    }
+
+    const fn is_safe(&self) -> bool {
+        self.options.channel.settle_after.is_some()
     }
 
     /// The broker gives later messages to the next consumer. So a route keeps its place until a failure can no longer return
     /// a message that is still to be sent: until all are on its disk, or with "confirmed" at the destination.
     fn may_cancel(&self, tracker: &mut DeliveryTracker) -> bool {
-        let is_safe = self.options.channel.settle_after.is_some();
         self.backlog.deliveries.is_empty()
-            && if is_safe { self.storing == 0 } else { tracker.is_finished(self.channel) }
+            && if self.is_safe() { self.storing == 0 } else { tracker.is_finished(self.channel) }
     }
 }

@@ -110,6 +110,21 @@ fn a_stop_lets_a_pause_finish_even_if_there_is_room_again() {
 }
 
 #[test]
+fn a_stopping_confirmed_route_sends_what_came_just_before_its_cancellation() {
+    let mut rig = Rig::with(None);
+    rig.set_full(true);
+    rig.after(Event::Stop);
+    assert!(matches!(rig.after(Event::Flow(Flow::WindowArrived)), Some(Action::Flow(FlowAction::Cancel))));
+    let (number, position) = (rig.submit(1).number, Position::of_lowest_priority(0));
+    rig.tracker.on_stored(number, (QUEUE, position), rig.now);
+    rig.after(Event::Stored { count: 1, bytes: 1 });
+    assert!(rig.after(Event::Flow(Flow::Cancelled)).is_none());
+    rig.deliver_to_windows(position);
+    assert!(matches!(rig.poll(), Some(Action::Close(_))));
+    assert_eq!(rig.settlements(), (1, 0));
+}
+
+#[test]
 fn a_stop_does_not_wait_for_a_window_that_never_arrives() {
     let mut rig = Rig::new();
     rig.set_full(true);
