@@ -271,7 +271,7 @@ impl Intake {
                 Some(Action::ReportHealthy) => self.gate.gate.on_healthy(),
                 Some(Action::Close(reason)) => return self.end(consumer, reason, io),
                 None if let Some(flow) = self.reached_flow(io.world) => {
-                    consumer.handle(Event::Flow(flow), io.tracker, now)
+                    consumer.handle(Event::Flow(flow), io.tracker, now);
                 }
                 None if io.world.broker.take_answer(self.channel()) => {
                     consumer.handle(Event::RoundTrip, io.tracker, now);
