@@ -58,8 +58,8 @@ fn an_offline_destination_keeps_memory_within_the_limit() {
     }
     let waiting = &status(&setup)["outgoing"][0];
     let bytes = waiting["queue_bytes"].as_u64().unwrap();
-    assert!((QUOTA / 2..=QUOTA).contains(&bytes), "{bytes} bytes wait in the bridge");
     let taken = waiting["queue_messages"].as_u64().unwrap();
+    assert!(bytes >= QUOTA && taken <= QUOTA / BODY as u64 + PREFETCH, "{taken} messages with {bytes} bytes wait");
     // A quorum queue that is too busy to answer reports no messages.
     let left = eventually("the broker reports the depth", || {
         let left = runtime().block_on(async { Publisher::connect(&uri).await.depth(&queue).await });

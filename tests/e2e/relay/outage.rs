@@ -16,22 +16,24 @@ fn a_full_route_stops_consuming_so_that_no_delivery_can_time_out() {
     let (uri, queue) = (SharedBroker::uri().unwrap(), unique("outage"));
     let look = || runtime().block_on(declare(&uri, &queue, "x-delivery-limit", AMQPValue::LongInt(3)));
     look();
-    let back = return_route(&queue, r"DIRECT=OS:win01\private$\in", "settle_after = \"1s\"", "quota = \"1 MiB\"");
+    let from = "prefetch = 4\nsettle_after = \"1s\"";
+    let back = return_route(&queue, r"DIRECT=OS:win01\private$\in", from, "quota = \"1 MiB\"");
     let setup = Setup::with_broker(&uri, RETURNING, &[("back", &back)]);
     let mut machine = BlockingMachine::known_to(&setup, "win01");
     machine.switch_off();
     runtime().block_on(async {
         let publisher = Publisher::connect(&uri).await;
-        for number in 0..6 {
+        for number in 0..12 {
             publisher.publish(&queue, BasicProperties::default().with_delivery_mode(2), &vec![number; 300 << 10]).await;
         }
     });
     let bridge = setup.spawn();
-    eventually("three are back, and nobody consumes", || {
-        Some(look()).filter(|queue| (queue.message_count(), queue.consumer_count()) == (3, 0))
+    // Four fill the quota, and one prefetch may follow.
+    eventually("the others are left, and nobody consumes", || {
+        Some(look()).filter(|queue| (4..=8).contains(&queue.message_count()) && queue.consumer_count() == 0)
     });
     machine.switch_on();
-    machine.wait_for(6);
-    assert!(machine.messages().iter().map(|message| message.properties.body[0]).eq(0..6));
+    machine.wait_for(12);
+    assert!(machine.messages().iter().map(|message| message.properties.body[0]).eq(0..12));
     assert!(bridge.stop().success());
 }

@@ -113,7 +113,8 @@ fn any_room_below_the_quota_is_used() {
 
 #[test]
 fn replies_move_again_after_those_for_a_client_that_is_gone_are_purged() {
-    check(&case(1, small(Settings { target: Target::ReplyTo, delivery: "recoverable", ..SAFE }), (0, 0), 0), |world| {
+    // The purge alone lets the route resume, so the restart may return a window.
+    check(&case(1, small(Settings { target: Target::ReplyTo, delivery: "recoverable", ..SAFE }), (0, 0), 1), |world| {
         let off = world.begin(Fault::SecondWindowsOff);
         world.send_in(0, &[Lane { machine: Machine::Second, priority: None }], vec![(300_000, Kind::Ordinary); 8]);
         world.pass(75);
