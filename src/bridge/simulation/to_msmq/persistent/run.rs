@@ -99,7 +99,7 @@ impl Run {
         match episode.condition {
             // Slow reading alone lasts until the last message. A long backlog does so only if it shows anything new.
             Condition::SlowReader(_) | Condition::LinkSlowsDown if episode.failure.is_none() => {
-                self.wait_for_slow_reader()
+                self.wait_for_slow_reader();
             }
             Condition::SlowsDown if episode.failure.is_none() && self.world.audit.timeouts > 0 => {
                 self.wait_for_slow_reader();
