@@ -121,7 +121,7 @@ fn show(value: &AMQPValue) -> String {
 /// Returns the body as text if it is UTF-8 or the UTF-16 that MSMQ's tools write, otherwise its size.
 fn text(body: &[u8]) -> String {
     const SHOWN: usize = 100;
-    let wide = body.len().is_multiple_of(2) && body.chunks_exact(2).all(|unit| unit[1] == 0 && unit[0] != 0);
+    let wide = body.len().is_multiple_of(2) && body.as_chunks::<2>().0.iter().all(|unit| unit[1] == 0 && unit[0] != 0);
     let text = if wide && !body.is_empty() {
         Some(body.iter().step_by(2).map(|&byte| char::from(byte)).collect())
     } else {

@@ -2,10 +2,10 @@
 # packaging/release.sh replaces the stage "build" with a static binary, and sets BASE=scratch.
 ARG BASE=debian:bookworm-slim
 
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 WORKDIR /source
 # Use the image's toolchain: the version in rust-toolchain.toml, without rustfmt and clippy.
-ENV RUSTUP_TOOLCHAIN=1.95.0
+ENV RUSTUP_TOOLCHAIN=1.100.1
 # The commit that "mqbridge version" prints. It is passed in because .git is not copied.
 ARG MQBRIDGE_COMMIT
 COPY . .

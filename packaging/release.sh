@@ -99,7 +99,7 @@ build_image() {
     # Private storage leaves the user's own images alone.
     local buildah=(buildah --log-level error --root "$scratch/storage" --runroot "$scratch/run" --storage-driver vfs)
     rm -rf "$scratch/files" "$scratch/image.tar"
-    packaging/image-root.sh "$program" "$stage/THIRD-PARTY" "$tools/source/ssl/cacert.pem" "$scratch/files"
+    packaging/image-root.sh "$program" "$stage/THIRD-PARTY" "$tools/authorities/ssl/cacert.pem" "$scratch/files"
     # Docker's format keeps the health check.
     "${buildah[@]}" build --quiet --format docker --isolation chroot --arch "${architecture/aarch64/arm64}" \
         --timestamp "$SOURCE_DATE_EPOCH" --identity-label=false --build-arg BASE=scratch \

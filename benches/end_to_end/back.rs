@@ -47,7 +47,7 @@ pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mu
         let is_long = order_acks == OrderAckMode::Timer && shared != Some("") && BODY.len() <= 1024;
         for program in Program::all() {
             let ledger = format!("acknowledge = 'confirmed'\nledger = '{}.{}'", queue.name, rand::random::<u32>());
-            let from = &shared.map(|keys| format!("{ledger}\n{keys}")).unwrap_or_default();
+            let from = &shared.map_or_default(|keys| format!("{ledger}\n{keys}"));
             let case = Case { from, to: "delivery = 'transactional'", order_acks, has_final_acks: true };
             let cells = bridge(&program, queue, if is_long { 5 * messages } else { messages }, case, bare).await;
             table.add(format!("{name}{}", program.suffix), cells);

@@ -31,7 +31,7 @@ pub(super) fn uri(broker: &PrivateBroker) -> String {
 /// Returns the keys that a connector needs for this URI.
 pub(super) fn keys(uri: &str) -> String {
     let authority = AUTHORITY.get().filter(|_| uri.starts_with("amqps:"));
-    authority.map(|file| format!("tls.ca_file = '{}'", file.display())).unwrap_or_default()
+    authority.map_or_default(|file| format!("tls.ca_file = '{}'", file.display()))
 }
 
 pub(super) async fn connect(broker: &PrivateBroker) -> Connection {

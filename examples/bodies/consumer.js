@@ -1,4 +1,4 @@
-// Answers each order with a receipt, both as JSON. Needs amqplib.
+// Answers each order with a receipt, both as JSON. Needs Node.js 26 and amqplib.
 const amqp = require('amqplib');
 
 function readOrder({ content, properties }) {

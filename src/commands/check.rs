@@ -96,7 +96,7 @@ pub(crate) fn check(
 ) -> (Result<Settings, Exit>, Map<String, Value>) {
     let (config, snapshot, problems) = read(&args.config.config, context.environment);
     let usable = config.as_deref().filter(|_| problems.is_fine());
-    let mut of_state = usable.map(inspect_state).unwrap_or_default();
+    let mut of_state = usable.map_or_default(inspect_state);
     of_state.extend(usable.and_then(inspect_store));
     let problems = problems.and(Problems::sorted(of_state, &[]));
     show(&problems, context.err);

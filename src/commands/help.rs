@@ -33,7 +33,7 @@ pub(super) fn in_groups(program: Command) -> Command {
     for (title, names) in GROUPS {
         let _ = writeln!(list, "\n{header}{title}:{header:#}");
         for command in names.iter().filter_map(|name| program.find_subcommand(name)) {
-            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let about = command.get_about().map_or_default(ToString::to_string);
             let _ = writeln!(list, "  {literal}{:<11}{literal:#}  {about}", command.get_name());
         }
     }
@@ -59,7 +59,7 @@ fn with_examples(command: Command) -> Command {
 
 /// Returns the text after the options. Each indented line of it is one example.
 fn after_help(command: &Command) -> String {
-    let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let text = command.get_after_help().map_or_default(ToString::to_string);
     let lines = text.lines().map(|line| if line.starts_with("  ") { continued(line, 80) } else { line.to_owned() });
     lines.collect::<Vec<_>>().join("\n")
 }

@@ -251,7 +251,7 @@ impl KeysView {
         let own = PublishedKey {
             key: identity.key.clone(),
             file: identity.key_file.clone(),
-            providers: keys.published.iter().find(is_own).map(|key| key.providers.clone()).unwrap_or_default(),
+            providers: keys.published.iter().find(is_own).map_or_default(|key| key.providers.clone()),
         };
         Ok(Self {
             key: PublicKeyView::of(&own)?,

@@ -136,7 +136,7 @@ fn files(roff: &mut Roff) {
 
 /// Writes the EXAMPLES section from the indented lines of `after_help`.
 fn examples(roff: &mut Roff, command: &Command) {
-    let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let text = command.get_after_help().map_or_default(ToString::to_string);
     let mut lines = text.lines().filter_map(|line| line.strip_prefix("  ")).peekable();
     if lines.peek().is_none() {
         return;

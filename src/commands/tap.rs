@@ -173,7 +173,7 @@ impl PrintedMessage {
                 None => Ok(()),
             };
         }
-        format!("{}\n{}", Escaped(&line), self.body.as_ref().map(PrintedBody::to_text).unwrap_or_default())
+        format!("{}\n{}", Escaped(&line), self.body.as_ref().map_or_default(PrintedBody::to_text))
     }
 }
 

@@ -355,7 +355,7 @@ impl StatePaths {
             ["queue_manager", "queue_manager.state_dir"].contains(&key) || !is_given && !known.contains(key)
         };
         let is_in_doubt = problems.iter().any(|problem| problem.key.as_deref().is_some_and(concerns_it));
-        Some(Self { directory, socket: control_socket(path, environment)? }).filter(|_| !is_in_doubt)
+        (!is_in_doubt).then_some(Self { directory, socket: control_socket(path, environment)? })
     }
 }
 
@@ -442,7 +442,7 @@ fn read_routes(
     }
     source_files.extend(files);
     let (mut routes, mut return_routes, mut options) = (Vec::new(), Vec::new(), Options::default());
-    options.foreign = main.map(|main| main.foreign.clone()).unwrap_or_default();
+    options.foreign = main.map_or_default(|main| main.foreign.clone());
     for (route, computer) in drafts.iter().filter_map(RouteDraft::foreign_computer) {
         options.foreign.assign(route, computer);
     }

@@ -294,7 +294,7 @@ fn read_queue_manager(section: &Section<'_>) -> QueueManagerConfig {
     let timeout = |key, default| section.time(key, ONE_SECOND..=ONE_HOUR).map_or(default, |time| time.value);
     let (retry_interval, retry_interval_max) = read_retry_intervals(section);
     let config = QueueManagerConfig {
-        name: name.map(|name| name.value).unwrap_or_default(),
+        name: name.map_or_default(|name| name.value),
         accept_as,
         state_dir: state_dir.map_or_else(|| PathBuf::from("/var/lib/mqbridge"), |path| path.value),
         listen,

@@ -129,7 +129,7 @@ fn response_queue(
         }
         (Err(why), _) => return Err(why.to_string()),
     };
-    let address = machine.map(|machine| machine.name.clone()).unwrap_or_default();
+    let address = machine.map_or_default(|machine| machine.name.clone());
     let own = FormatName::Direct(DirectName { protocol: Protocol::Os, address, queue });
     Ok(ResponseQueue::Named(text.parse().ok().filter(|name| matches!(name, FormatName::Direct(_))).unwrap_or(own)))
 }

@@ -19,7 +19,7 @@ impl Shared {
     /// Returns `from.acknowledge`, of which `written` is the value in the file.
     pub(super) fn acknowledge(self, from: &Section<'_>, written: Option<Located<Acknowledge>>) -> Acknowledge {
         if !self.is_set() {
-            return written.map(|written| written.value).unwrap_or_default();
+            return written.map_or_default(|written| written.value);
         }
         if let Some(other) = written.filter(|written| written.value != Acknowledge::Confirmed) {
             let text = "a shared route leaves each message with its sender until the next hop has it, because another \

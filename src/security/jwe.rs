@@ -120,7 +120,7 @@ fn read_header(header: &str) -> Result<(), JweDecryptError> {
     if expected && header.zip.is_none() && header.crit.is_none() {
         return Ok(());
     }
-    let zip = header.zip.map(|zip| format!(", compressed by {zip}")).unwrap_or_default();
+    let zip = header.zip.map_or_default(|zip| format!(", compressed by {zip}"));
     Err(JweDecryptError::Algorithm(format!("{} with {}{zip}", header.alg, header.enc)))
 }
 

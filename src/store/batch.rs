@@ -590,7 +590,7 @@ impl<'r> Batch<'_, 'r> {
         let mut oldest =
             self.new_rows.iter().map(|(key, _)| schema::position_of(key).arrival).min().unwrap_or(u64::MAX);
         for queue in self.writer_state.ledger.numbers() {
-            if let Some(entry) = self.messages.range::<&MessageKey>(&end(queue, 0)..=&end(queue, u64::MAX))?.next() {
+            if let Some(entry) = self.messages.range(&end(queue, 0)..=&end(queue, u64::MAX))?.next() {
                 let (key, _) = entry?;
                 oldest = oldest.min(schema::position_of(key.value()).arrival);
             }
@@ -624,7 +624,7 @@ impl<'r> Batch<'_, 'r> {
             let mut slices = transaction.open_table(schema::SLICES)?;
             for (body, count) in &self.dropped_slices {
                 let (first, end) = (schema::slice_key(*body, 0), schema::slice_key(*body, *count));
-                slices.retain_in::<&schema::SliceKey, _>(&first..&end, |_, _| false)?;
+                slices.retain_in(&first..&end, |_, _| false)?;
             }
             let mut cursor = slices.upper_bound_mut(std::ops::Bound::<&schema::SliceKey>::Unbounded)?;
             for (body, frame, cuts) in &self.new_slices {

@@ -7,11 +7,11 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use redb::backends::FileBackend;
-use redb::{Builder, Database, DatabaseError, StorageBackend};
+use redb::{BackendError, Builder, Database, DatabaseError, StorageBackend};
 
 use super::StoreError;
 use super::batch::FreeSpace;
+use super::database_file::DatabaseFile;
 use super::engine_errors::{DatabaseFailure, catch_engine_panic, describe};
 use super::health::VolumeSpace;
 use super::recovery::pin::Pins;
@@ -41,24 +41,24 @@ pub trait Medium: fmt::Debug + Send + Sync + 'static {
 struct MediumBackend(Arc<dyn Medium>);
 
 impl StorageBackend for MediumBackend {
-    fn len(&self) -> io::Result<u64> {
-        self.0.length()
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.0.length()?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read(offset, out)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.0.read(offset, out)?)
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
-        self.0.set_length(length)
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
+        Ok(self.0.set_length(length)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.sync()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write(offset, data)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.write(offset, data)?)
     }
 }
 
@@ -259,7 +259,7 @@ impl StoreLocation {
     }
 
     fn open_file(&self, file: File) -> Result<Engine, StoreError> {
-        let file = FileBackend::new(file).map_err(|error| self.refused(error))?;
+        let file = DatabaseFile(file);
         match self {
             Self::File { spare, .. } => self.build(SpareSpaceBackend::new(file, Arc::clone(spare))),
             Self::Medium(_) => self.build(file),

@@ -171,7 +171,7 @@ impl Store {
         self.writer.shared.read(|transaction| {
             let messages = transaction.open_table(schema::MESSAGES)?;
             let (mut records, mut damaged) = (Vec::new(), 0_u64);
-            for entry in transaction.open_table(schema::NOTES)?.range::<&[u8]>(&key(0)[..]..=&key(u64::MAX)[..])? {
+            for entry in transaction.open_table(schema::NOTES)?.range(&key(0)[..]..=&key(u64::MAX)[..])? {
                 let (key, value) = entry?;
                 match DeliveryRecord::decode(key.value(), value.value()) {
                     Some((record, row)) => {
@@ -215,7 +215,7 @@ pub(super) fn insert_all(notes: &mut Notes<'_>, records: &[(&DeliveryRecord, Row
         let (Some((first, _)), Some((last, _))) = (run.first(), run.last()) else { continue };
         let (first, last) = (key(first.number), key(last.number));
         // A cursor cannot overwrite, and the number of a damaged record may be used again.
-        if run.len() == 1 || notes.range::<&[u8]>(&first[..]..=&last[..])?.next().is_some() {
+        if run.len() == 1 || notes.range(&first[..]..=&last[..])?.next().is_some() {
             run.iter().try_for_each(|(record, row)| insert(notes, record, *row))?;
             continue;
         }
@@ -242,7 +242,7 @@ pub(super) fn apply(notes: &mut Notes<'_>, update: &DeliveryUpdate) -> Result<()
     }
     for run in update.remove_records.chunk_by(|a, b| a.checked_add(1) == Some(*b)) {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
-        notes.retain_in::<&[u8], _>(&key(*first)[..]..=&key(*last)[..], |_, _| false)?;
+        notes.retain_in(&key(*first)[..]..=&key(*last)[..], |_, _| false)?;
     }
     Ok(())
 }

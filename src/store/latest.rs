@@ -1,7 +1,9 @@
 //! Reads the most recently enqueued messages of a queue.
 
+use redb::ReadableTable;
+
 use super::reader::{ReadFailure, read_message};
-use super::schema::{self, MessageKey};
+use super::schema::{self};
 use super::{Position, QueueId, Shared, StoreError, StoredMessage};
 
 /// The most recently enqueued messages of a queue, regardless of priority.
@@ -20,7 +22,7 @@ pub(super) fn read(shared: &Shared, queue: QueueId, limit: usize, bytes: usize) 
         let mut positions: Vec<Position> = Vec::new();
         for inverse_priority in 0..=schema::LOWEST {
             let end = |arrival| schema::message_key(queue, Position { inverse_priority, arrival });
-            for entry in table.range::<&MessageKey>(&end(0)..=&end(u64::MAX))?.rev().take(limit) {
+            for entry in table.range(&end(0)..=&end(u64::MAX))?.rev().take(limit) {
                 positions.push(schema::position_of(entry?.0.value()));
             }
         }

@@ -25,6 +25,7 @@
 mod batch;
 mod broker_history;
 mod database;
+mod database_file;
 mod deferred;
 mod deliveries;
 mod depth;
@@ -613,7 +614,7 @@ impl Store {
 
     /// Returns the depth of a queue.
     pub fn depth(&self, queue: QueueId) -> Depth {
-        self.writer.shared.queues.by_id(queue).map(|queue| queue.depth()).unwrap_or_default()
+        self.writer.shared.queues.by_id(queue).map_or_default(|queue| queue.depth())
     }
 
     /// Returns the total depth of a queue's sub-queues.

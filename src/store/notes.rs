@@ -4,8 +4,9 @@
 use std::future::Future;
 use std::path::Path;
 
-use redb::ReadableDatabase;
+use redb::{ReadableDatabase, ReadableTable};
 
+use super::database_file::open_read_only;
 use super::engine_errors::{DatabaseFailure, catch_engine_panic};
 use super::request_queue::Request;
 use super::{Store, StoreError, answer, schema};
@@ -84,7 +85,8 @@ impl Store {
     /// Returns the route that last used an outgoing queue while the store had format 3.
     pub(crate) fn former_route_of(&self, queue: &str) -> Result<Option<String>, StoreError> {
         self.writer.shared.read(|transaction| {
-            let route = transaction.open_table(schema::NOTES)?.get(route_key(queue).as_slice())?;
+            let table = transaction.open_table(schema::NOTES)?;
+            let route = table.get(route_key(queue).as_slice())?;
             Ok(route.map(|route| String::from_utf8_lossy(route.value()).into_owned()))
         })
     }
@@ -167,7 +169,7 @@ fn route_key(queue: &str) -> Vec<u8> {
 /// Reads the notes of a category from a store file that is not in use. Does not modify the file.
 pub(crate) fn notes_in(path: &Path, subject: NoteCategory) -> Result<Vec<NoteEntry>, StoreError> {
     let rows = catch_engine_panic(|| {
-        let database = redb::Builder::new().open_read_only(path)?;
+        let database = open_read_only(path)?;
         let reading = database.begin_read()?;
         // Older formats have no such table.
         if let Err(redb::TableError::TableDoesNotExist(_)) = reading.open_table(schema::NOTES) {
@@ -181,7 +183,7 @@ pub(crate) fn notes_in(path: &Path, subject: NoteCategory) -> Result<Vec<NoteEnt
 fn read(reading: &redb::ReadTransaction, prefix: u8) -> Result<Vec<NoteEntry>, DatabaseFailure> {
     let table = reading.open_table(schema::NOTES)?;
     let mut rows = Vec::new();
-    for entry in table.range::<&[u8]>(&[prefix][..]..&[prefix + 1][..])? {
+    for entry in table.range(&[prefix][..]..&[prefix + 1][..])? {
         let (key, value) = entry?;
         rows.push((key.value().get(1..).unwrap_or_default().to_vec(), value.value().to_vec()));
     }

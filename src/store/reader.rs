@@ -315,7 +315,7 @@ impl ReadState {
         let mut from = self.next_of(0);
         let last = schema::message_key(queue, Position { inverse_priority: u8::MAX, arrival: u64::MAX });
         'seek: loop {
-            for entry in table.range::<&MessageKey>(&schema::message_key(queue, from)..=&last)? {
+            for entry in table.range(&schema::message_key(queue, from)..=&last)? {
                 if self.is_full() {
                     return Ok(ReadEnd::Limit);
                 }
@@ -397,7 +397,7 @@ fn newest(shared: &Shared, queue: QueueId) -> Result<u64, StoreError> {
         let mut newest = in_head;
         for inverse_priority in 0..=schema::LOWEST {
             let end = |arrival| schema::message_key(queue, Position { inverse_priority, arrival });
-            if let Some(entry) = table.range::<&MessageKey>(&end(0)..=&end(u64::MAX))?.next_back() {
+            if let Some(entry) = table.range(&end(0)..=&end(u64::MAX))?.next_back() {
                 newest = newest.max(schema::position_of(entry?.0.value()).arrival);
             }
         }
@@ -481,7 +481,8 @@ pub(super) fn message(
 pub(super) fn route(shared: &Shared, queue: QueueId, position: Position) -> Result<Option<String>, StoreError> {
     let key = schema::message_key(queue, position);
     shared.read(|transaction| {
-        let value = transaction.open_table(schema::MESSAGES)?.get(&key)?;
+        let table = transaction.open_table(schema::MESSAGES)?;
+        let value = table.get(&key)?;
         let route = value.as_ref().and_then(|value| Row::decode(&key, value.value()).ok()?.route);
         Ok(route.filter(|route| !route.is_empty()).map(str::to_owned))
     })
@@ -494,7 +495,7 @@ pub(super) fn oldest(shared: &Shared, queue: QueueId) -> Result<Option<u64>, Sto
     let end = |inverse_priority, arrival| schema::message_key(queue, Position { inverse_priority, arrival });
     let head = shared.read(|transaction| {
         let table = transaction.open_table(schema::MESSAGES)?;
-        let Some(entry) = table.range::<&MessageKey>(&end(0, 0)..=&end(u8::MAX, u64::MAX))?.next() else {
+        let Some(entry) = table.range(&end(0, 0)..=&end(u8::MAX, u64::MAX))?.next() else {
             return Ok(None);
         };
         let (key, value) = entry?;

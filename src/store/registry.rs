@@ -5,6 +5,7 @@ use std::sync::mpsc;
 
 use redb::{ReadableDatabase as _, ReadableTable as _};
 
+use super::database_file::open_read_only;
 use super::engine_errors::{DatabaseFailure, catch_engine_panic};
 use super::liveness::wait_for_disk;
 use super::request_queue::{CompletionCallback, Request};
@@ -17,7 +18,7 @@ use super::{QueueId, Store, StoreError, answer};
 /// Fails if the file is in use, unreadable, or was not closed cleanly.
 pub fn queues_in(path: &Path) -> Result<Vec<(String, QueueId)>, StoreError> {
     let read = catch_engine_panic(|| {
-        let database = redb::Builder::new().open_read_only(path)?;
+        let database = open_read_only(path)?;
         let reading = database.begin_read()?;
         let mut queues = Vec::new();
         for row in reading.open_table(QUEUES)?.iter()? {

@@ -3,6 +3,7 @@
 //! A record is committed together with its request, so no reply can arrive before it is on disk.
 
 use bytes::{Buf, BufMut};
+use redb::ReadableTable;
 
 use super::{Note, Store, StoreError, schema};
 use crate::mqqb::wire::MessageId;
@@ -145,7 +146,7 @@ impl Store {
     pub(crate) fn requests(&self) -> Result<Vec<Result<RequestRecord, u64>>, StoreError> {
         self.writer.shared.read(|transaction| {
             let mut records = Vec::new();
-            for entry in transaction.open_table(schema::NOTES)?.range::<&[u8]>(&key(0)[..]..=&key(u64::MAX)[..])? {
+            for entry in transaction.open_table(schema::NOTES)?.range(&key(0)[..]..=&key(u64::MAX)[..])? {
                 let (key, value) = entry?;
                 let number = key.value().last_chunk().copied().map_or(0, u64::from_be_bytes);
                 records.push(RequestRecord::decode(number, value.value()).ok_or(number));

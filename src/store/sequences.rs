@@ -87,7 +87,7 @@ impl Sequences {
 
     /// Returns whether the message is next in order, and the state of its sequence before it.
     pub(super) fn turn(&self, message: &InSequence) -> (OrderCheck, IncomingSequence) {
-        let last = self.states.get(&message.key).map(|state| state.last).unwrap_or_default();
+        let last = self.states.get(&message.key).map_or_default(|state| state.last);
         (last.turn(message.place), last)
     }
 

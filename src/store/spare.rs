@@ -147,34 +147,34 @@ impl<Backend> SpareSpaceBackend<Backend> {
 }
 
 impl<Backend: StorageBackend> StorageBackend for SpareSpaceBackend<Backend> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         self.file.set_len(length)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         // Never retry: after a failed sync the disk state is unknown, and a retry would hide that.
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         // Ends at the latest when the spare space is used up.
         loop {
             match self.file.write(offset, data) {
-                Err(error) if is_full(&error) && self.spare.give(data.len() as u64) => {}
+                Err(BackendError::Io(error)) if is_full(&error) && self.spare.give(data.len() as u64) => {}
                 written => return written,
             }
         }
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 
@@ -182,24 +182,8 @@ impl<Backend: StorageBackend> StorageBackend for SpareSpaceBackend<Backend> {
         self.file.try_lock_range(start, end)
     }
 
-    fn try_lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.file.try_lock_shared_range(start, end)
-    }
-
-    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.file.lock_range(start, end)
-    }
-
-    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.file.lock_shared_range(start, end)
-    }
-
     fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
         self.file.unlock_range(start, end)
-    }
-
-    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.file.query_lock_range(start, end)
     }
 }
 
@@ -223,26 +207,26 @@ mod tests {
     }
 
     impl StorageBackend for Volume {
-        fn len(&self) -> io::Result<u64> {
+        fn len(&self) -> Result<u64, BackendError> {
             self.memory.len()
         }
 
-        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
             self.memory.read(offset, out)
         }
 
-        fn set_len(&self, length: u64) -> io::Result<()> {
+        fn set_len(&self, length: u64) -> Result<(), BackendError> {
             self.memory.set_len(length)
         }
 
-        fn sync_data(&self) -> io::Result<()> {
+        fn sync_data(&self) -> Result<(), BackendError> {
             self.memory.sync_data()
         }
 
-        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
             let written = self.written.load(Ordering::Relaxed) + data.len() as u64;
             if written + std::fs::metadata(&self.spare)?.len() > self.size {
-                return Err(io::ErrorKind::StorageFull.into());
+                return Err(BackendError::Io(io::ErrorKind::StorageFull.into()));
             }
             self.written.store(written, Ordering::Relaxed);
             self.memory.write(offset, data)
@@ -264,8 +248,8 @@ mod tests {
         (folder, SpareSpaceBackend::new(volume, spare))
     }
 
-    fn is_refused(written: &io::Result<()>) -> bool {
-        matches!(written, Err(error) if error.kind() == io::ErrorKind::StorageFull)
+    fn is_refused(written: &Result<(), BackendError>) -> bool {
+        matches!(written, Err(BackendError::Io(error)) if error.kind() == io::ErrorKind::StorageFull)
     }
 
     #[test]

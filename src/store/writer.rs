@@ -206,7 +206,7 @@ fn read_sequences(
         let (key, row) = entry?;
         sequences.load(key.value(), row.value());
     }
-    for entry in notes.range::<&[u8]>(gaps::KEYS)? {
+    for entry in notes.range(gaps::KEYS)? {
         let (key, value) = entry?;
         sequences
             .gaps
@@ -220,7 +220,7 @@ fn read_reservations(
     notes: &impl ReadableTable<&'static [u8], &'static [u8]>,
 ) -> Result<IdReservations, DatabaseFailure> {
     let mut reservations = IdReservations::default();
-    for entry in notes.range::<&[u8]>(reservations::KEYS)? {
+    for entry in notes.range(reservations::KEYS)? {
         let (key, value) = entry?;
         reservations
             .load(key.value(), value.value())

@@ -176,7 +176,7 @@ impl RefusalCauses {
         let mut groups = self.groups();
         let causes = groups.entry((route.to_owned(), cause.outcome)).or_default();
         let mut cause = cause.clone();
-        let mut key = cause.advice.as_ref().map(|advice| advice.cause.to_lowercase()).unwrap_or_default();
+        let mut key = cause.advice.as_ref().map_or_default(|advice| advice.cause.to_lowercase());
         if causes.len() >= MAX_CAUSES && !causes.contains_key(&key) {
             (key, cause.advice) = (String::new(), None);
         }

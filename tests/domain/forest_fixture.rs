@@ -87,7 +87,7 @@ pub(crate) fn guid_of(machine: &str, queue: Option<&str>) -> Guid {
         "win03" => "dc=lab,dc=emea,",
         _ => "",
     };
-    let queue = queue.map(|queue| format!("cn={queue},")).unwrap_or_default();
+    let queue = queue.map_or_default(|queue| format!("cn={queue},"));
     Guid::from_wire(digest(format!("{queue}cn=msmq,cn={machine},cn=users,{domain}dc=corp,dc=example").as_bytes()).0)
 }
 

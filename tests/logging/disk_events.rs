@@ -164,7 +164,7 @@ async fn a_queue_that_cannot_be_checked_for_expired_messages_is_logged() {
     send_in_vain(&running, message(2)).await;
     // A jump of the clock starts a new check. The first one may come before the database is closed.
     let jumps = async {
-        for minutes in 1.. {
+        for minutes in 1..=10_000 {
             setup.set_forward(60 * minutes);
             tokio::time::sleep(Duration::from_secs(5)).await;
         }

@@ -27,7 +27,7 @@ fn commands() -> Vec<(String, Command)> {
 }
 
 fn examples(command: &Command) -> Vec<String> {
-    let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let text = command.get_after_help().map_or_default(ToString::to_string);
     text.lines().filter_map(|line| line.strip_prefix("  ")).map(str::to_owned).collect()
 }
 
@@ -234,7 +234,7 @@ fn reference() -> String {
                 (Some(long), None) => format!("--{long}"),
                 (None, value) => value.unwrap_or_default(),
             };
-            let help = argument.get_long_help().or(argument.get_help()).map(ToString::to_string).unwrap_or_default();
+            let help = argument.get_long_help().or(argument.get_help()).map_or_default(ToString::to_string);
             let first = described.entry(help.clone()).or_insert_with(|| name.clone());
             let help = if *first == name || help.len() < 100 {
                 help

@@ -5,11 +5,13 @@
 //! Trusting that would dead-letter a routable message and lose the unroutable one. So returns are matched by
 //! message-id, and a confirm counts as success only when no return can still belong to it.
 //!
-//! This relies on lapin's internals: its thread handles frames in order, and each confirm takes the oldest pending
-//! return, whether or not it is its own. `Cargo.toml` pins lapin to the versions checked for this. Therefore:
+//! This relies on lapin's internals: its thread handles frames in order, and each confirm of a mandatory message takes
+//! the oldest pending return, whether or not it is its own. `Cargo.toml` pins lapin to the version checked for this.
+//! Therefore:
 //!
-//! * A confirm without a return found none pending. If its message was returned, an earlier confirm took that return,
-//!   so it is enough to have seen all earlier confirms.
+//! * The confirm of a message that is not mandatory says nothing about returns.
+//! * Any other confirm without a return found none pending. If its message was returned, an earlier confirm took that
+//!   return, so it is enough to have seen all earlier confirms.
 //! * A confirm with another message's return says nothing about returns queued behind that one. Those have all been
 //!   taken once a later confirm finds none pending, or when no message is outstanding.
 //!
@@ -44,6 +46,8 @@ struct HeldConfirm<T> {
 #[derive(Debug)]
 pub(crate) struct Confirm {
     pub(crate) positive: bool,
+    /// Whether the message was mandatory. If not, lapin has not looked for a return.
+    pub(crate) mandatory: bool,
     /// The return that lapin attached to this confirm. It may belong to another message.
     pub(crate) returned: Option<ReturnedMessage>,
 }
@@ -76,7 +80,8 @@ impl<T: AsRef<str>> ReturnMatcher<T> {
     pub(crate) fn observe(&mut self, subject: T, confirm: Confirm, decide: &mut impl FnMut(T, PublishOutcome)) {
         let mut took_another = false;
         match confirm.returned {
-            None => self.note_none(),
+            None if confirm.mandatory => self.note_none(),
+            None => {}
             Some(returned) if returned.message_id == subject.as_ref() => {
                 decide(subject, PublishOutcome::Unroutable(returned.reason));
                 return;
@@ -157,7 +162,7 @@ mod tests {
     use super::*;
 
     fn positive(returned: Option<&str>) -> Confirm {
-        Confirm { positive: true, returned: returned.map(message) }
+        Confirm { positive: true, mandatory: true, returned: returned.map(message) }
     }
 
     fn message(id: &str) -> ReturnedMessage {
@@ -179,7 +184,7 @@ mod tests {
             let mut decide = |subject, verdict| self.decided.push((subject, verdict));
             for (id, confirm) in seen {
                 let returned = confirm.returned.as_ref().map(|one| message(&one.message_id));
-                let confirm = Confirm { positive: confirm.positive, returned };
+                let confirm = Confirm { returned, ..*confirm };
                 self.attribution.observe((*id).to_owned(), confirm, &mut decide);
             }
             self.attribution.close_round(outstanding, &mut decide);
@@ -216,9 +221,20 @@ mod tests {
     #[test]
     fn a_nack_is_reported_and_keeps_the_return_of_another_message() {
         let mut rounds = RoundRunner::new();
-        let nack = Confirm { positive: false, returned: Some(message("b")) };
+        let nack = Confirm { positive: false, mandatory: true, returned: Some(message("b")) };
         assert_eq!(rounds.round(&[("a", nack)], 1), [("a".to_owned(), PublishOutcome::Nacked)]);
         assert_eq!(rounds.round(&[("b", positive(None))], 0), [unroutable("b")]);
+    }
+
+    #[test]
+    fn the_confirm_of_a_message_that_is_not_mandatory_rules_out_no_return() {
+        // The broker sent: returns of b and a, confirms of a, of a direct reply and of b.
+        let mut rounds = RoundRunner::new();
+        assert_eq!(rounds.round(&[("a", positive(Some("b")))], 2), []);
+        assert_eq!(rounds.round(&[], 2), []);
+        assert_eq!(rounds.round(&[("reply", Confirm { mandatory: false, ..positive(None) })], 1), []);
+        assert_eq!(rounds.round(&[], 1), [taken("reply")]);
+        assert_eq!(rounds.round(&[("b", positive(Some("a")))], 0), [unroutable("a"), unroutable("b")]);
     }
 
     #[test]
@@ -236,6 +252,7 @@ mod tests {
     struct Model {
         random: u64,
         unroutable: Vec<bool>,
+        mandatory: Vec<bool>,
         // The broker: frames not sent yet.
         to_return: Vec<usize>,
         to_confirm: Vec<usize>,
@@ -259,6 +276,7 @@ mod tests {
             let mut model = Self {
                 random: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1,
                 unroutable: Vec::new(),
+                mandatory: Vec::new(),
                 to_return: Vec::new(),
                 to_confirm: Vec::new(),
                 waiting: VecDeque::new(),
@@ -273,6 +291,7 @@ mod tests {
             };
             let total = 1 + model.below(12);
             model.unroutable = (0..total).map(|_| model.below(2) == 0).collect();
+            model.mandatory = (0..total).map(|number| model.unroutable[number] || model.below(2) == 0).collect();
             for (number, unroutable) in model.unroutable.iter().enumerate() {
                 if *unroutable { model.to_return.push(number) } else { model.to_confirm.push(number) }
             }
@@ -329,7 +348,8 @@ mod tests {
                 self.to_confirm.push(number);
             } else {
                 let number = self.to_confirm.swap_remove(choice - self.to_return.len());
-                self.confirmed[number] = Some(AttachedReturn(self.waiting.pop_front()));
+                let attached = if self.mandatory[number] { self.waiting.pop_front() } else { None };
+                self.confirmed[number] = Some(AttachedReturn(attached));
                 self.to_wake = Some(number);
             }
         }
@@ -351,7 +371,7 @@ mod tests {
                 if let (Some(AttachedReturn(carried)), false) = (self.confirmed[number], self.seen[number]) {
                     self.seen[number] = true;
                     let returned = carried.map(|other| message(&other.to_string()));
-                    let confirm = Confirm { positive: true, returned };
+                    let confirm = Confirm { positive: true, mandatory: self.mandatory[number], returned };
                     self.attribution.observe(number.to_string(), confirm, &mut decide);
                 }
                 return;

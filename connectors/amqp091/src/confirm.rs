@@ -10,16 +10,20 @@ use lapin::{Confirmation, PublisherConfirm};
 use crate::attribution::{Confirm, ReturnedMessage};
 
 /// Resolves to the broker's confirm of one message, or to `None` if the channel is not in confirm mode.
-pub(crate) struct ConfirmFuture(pub(crate) PublisherConfirm);
+pub(crate) struct ConfirmFuture {
+    pub(crate) confirm: PublisherConfirm,
+    pub(crate) mandatory: bool,
+}
 
 impl Future for ConfirmFuture {
     type Output = lapin::Result<Option<Confirm>>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let mandatory = self.mandatory;
         let confirm = |positive, returned: &Option<BasicReturnMessage>| {
-            Poll::Ready(Ok(Some(Confirm { positive, returned: returned.as_ref().map(returned_message) })))
+            Poll::Ready(Ok(Some(Confirm { positive, mandatory, returned: returned.as_ref().map(returned_message) })))
         };
-        match &self.0.poll_unpin(context) {
+        match &self.confirm.poll_unpin(context) {
             Poll::Pending => Poll::Pending,
             Poll::Ready(Ok(Confirmation::Ack(returned))) => confirm(true, returned),
             Poll::Ready(Ok(Confirmation::Nack(returned))) => confirm(false, returned),

@@ -28,7 +28,7 @@ pub(crate) fn incoming(delivery: Delivery) -> IncomingMessage {
         kind: text(properties.kind().as_ref()),
         app_id: text(properties.app_id().as_ref()),
         user_id: text(properties.user_id().as_ref()),
-        headers: properties.headers().as_ref().map(table).unwrap_or_default(),
+        headers: properties.headers().as_ref().map_or_default(table),
         redelivered,
         ..IncomingMessage::new(address, body)
     }

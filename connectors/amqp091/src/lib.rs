@@ -87,7 +87,7 @@ use crate::replicas::ReadingPools;
 use crate::settings::{CONNECT_TIMEOUT, ConnectionPurpose, PROBE_CLOSE_LIMIT, Settings};
 use crate::stream::Start;
 
-/// Log targets to silence: lapin duplicates this crate's events, and logs returned messages with their bodies.
+/// Log targets to silence: lapin duplicates this crate's events.
 pub const CHATTY_LOG_TARGETS: [&str; 1] = ["lapin"];
 
 /// The number of outlets that open their channel at once and keep it. With so few, an idle channel costs little, and a

@@ -76,7 +76,8 @@ pub(crate) async fn write(channel: Arc<Channel>, publish: Publish) -> lapin::Res
     // Makes the broker return an unroutable message instead of dropping it. The outlet has checked a direct reply.
     let mandatory = !is_direct_reply(exchange.as_str(), routing_key.as_str());
     let options = BasicPublishOptions { mandatory, immediate: false };
-    channel.basic_publish(exchange, routing_key, options, &body, properties).await.map(ConfirmFuture)
+    let confirm = channel.basic_publish(exchange, routing_key, options, &body, properties).await?;
+    Ok(ConfirmFuture { confirm, mandatory })
 }
 
 impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {

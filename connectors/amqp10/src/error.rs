@@ -84,7 +84,7 @@ impl BrokerError {
             "amqp:connection:redirect" | "amqp:link:redirect" => (FaultKind::Other, Some(NO_REDIRECTS)),
             _ => (FaultKind::Other, None),
         };
-        let words = error.description.as_deref().map(|words| format!(" ({})", without_user(words))).unwrap_or_default();
+        let words = error.description.as_deref().map_or_default(|words| format!(" ({})", without_user(words)));
         let place = if remedy == Some(NO_REDIRECTS) { new_location(error) } else { String::new() };
         let fault = Fault::quoting(what, |what| {
             Fault::quoting(&format!("{words}{place}"), |details| {

@@ -40,7 +40,7 @@ impl Destination {
     pub(crate) fn login_host(host: &Url, proxy: Option<&Proxy>) -> Result<Self, SettingsError> {
         let Some(Proxy { url, exceptions }) = proxy else { return Ok(Self::LoginHost { proxy: None }) };
         let host: Uri = host.as_str().parse().map_err(|_| SettingsError::AuthorityHost)?;
-        let through = |url: &str| Matcher::builder().https(url).no(exceptions.as_str()).build().intercept(&host);
+        let through = |url: &str| Matcher::builder().https(url).no(exceptions.as_str()).build_lossy().intercept(&host);
         // The matcher treats an invalid URL like an exception, so ask about the exceptions with a valid one.
         if through("http://proxy").is_none() {
             return Ok(Self::LoginHost { proxy: None });

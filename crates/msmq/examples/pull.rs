@@ -43,7 +43,7 @@ pub(crate) async fn print_first(
         let Some(pulled) = queue.start_receive(locked, Duration::ZERO).await? else { break };
         locked += 1;
         let message = QueuedPacket::decode(&pulled.packet)?.message;
-        let label = message.properties.label.as_ref().map(WideText::to_text).unwrap_or_default();
+        let label = message.properties.label.as_ref().map_or_default(WideText::to_text);
         writeln!(out, "{} {label:?}, {} bytes", message.id(), message.properties.body.len())?;
     }
     for request in 0..locked {

@@ -86,7 +86,7 @@ pub(crate) async fn receive(arguments: &Arguments) -> Result<(), Box<dyn std::er
     while arguments.count.is_none_or(|count| seen < count) {
         let Some(arrival) = messages.recv().await else { break };
         print(&arrival.message);
-        for answer in echo.as_mut().map(|echo| echo.answers(&arrival)).unwrap_or_default() {
+        for answer in echo.as_mut().map_or_default(|echo| echo.answers(&arrival)) {
             if let Err(why) = send_back(&answer, arrival.peer.queue_manager, &sessions).await {
                 eprintln!("receiver: cannot send an answer: {why}");
             }

@@ -106,6 +106,7 @@ fn build(
     listed: Vec<CertificateDer<'static>>,
     identity: Option<(&Path, &Path)>,
 ) -> Result<Arc<ClientConfig>, TlsError> {
+    #[expect(deprecated, reason = "ring lacks post-quantum key exchange, but the program needs it for signatures too")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
     let chains = chains.map_err(|error| TlsError::Setup(rustls::Error::General(error.to_string())))?;

@@ -13,7 +13,7 @@ pub(crate) fn run_all(arguments: &[String]) -> Result<(), TaskError> {
             text.parse::<u32>().map_err(|_| TaskError::Other(format!("\"{text}\" is not a number of seconds")))?
         }
     };
-    if !succeeds(Command::new("cargo").args(["+nightly", "fuzz", "--version"])) {
+    if !succeeds(Command::new("cargo").args(["fuzz", "--version"])) {
         headline("installing cargo-fuzz");
         run(Command::new("cargo").args(["install", "--quiet", "--locked", "cargo-fuzz"]))?;
     }
@@ -29,14 +29,20 @@ pub(crate) fn run_all(arguments: &[String]) -> Result<(), TaskError> {
         let found = root().join("target/fuzz-corpus").join(&name);
         std::fs::create_dir_all(&found).map_err(|source| TaskError::File { path: found.clone(), source })?;
         let corpus = root().join("fuzz/corpus").join(&name);
-        run(Command::new("cargo").args(["+nightly", "fuzz", "run", &name]).arg(&found).arg(&corpus).args([
-            "--",
-            &format!("-max_total_time={seconds}"),
-            "-rss_limit_mb=2048",
-            "-timeout=10",
-            "-verbosity=0",
-            "-print_final_stats=1",
-        ]))?;
+        // The sanitizer is an unstable option of the compiler.
+        run(Command::new("cargo")
+            .env("RUSTC_BOOTSTRAP", "1")
+            .args(["fuzz", "run", &name])
+            .arg(&found)
+            .arg(&corpus)
+            .args([
+                "--",
+                &format!("-max_total_time={seconds}"),
+                "-rss_limit_mb=2048",
+                "-timeout=10",
+                "-verbosity=0",
+                "-print_final_stats=1",
+            ]))?;
     }
     Ok(())
 }

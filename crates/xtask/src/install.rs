@@ -15,7 +15,7 @@ use crate::python;
 /// The name of a requirement, and the function that installs it if it is missing.
 type Tool = (&'static str, fn() -> Result<(), TestkitError>);
 
-const FROM_DEBIAN: [Tool; 14] = [
+const FROM_DEBIAN: [Tool; 13] = [
     ("jq", testkit::install_jq_if_missing),
     ("cppcheck", testkit::install_cppcheck_if_missing),
     ("journald", testkit::install_journald_if_missing),
@@ -28,7 +28,6 @@ const FROM_DEBIAN: [Tool; 14] = [
     ("samba", PrivateDomain::install_if_missing),
     ("chromium", Browser::install_if_missing),
     ("wine", || Wine::installed().map(drop)),
-    ("node", || testkit::node_with_amqplib().map(drop)),
     ("scapy", ScapyServer::install_if_missing),
 ];
 
@@ -38,7 +37,7 @@ const FROM_CONDA_FORGE: [Tool; 6] = [
     ("powershell", || testkit::powershell().map(drop)),
     ("dotnet", || testkit::dotnet().map(drop)),
     ("actionlint", || testkit::actionlint().map(drop)),
-    ("rust-std-windows", || testkit::windows_sysroot().map(drop)),
+    ("node", || testkit::node_with_amqplib().map(drop)),
 ];
 
 /// Provides RabbitMQ, which is all that the demo and the default tests need.

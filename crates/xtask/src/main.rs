@@ -62,7 +62,7 @@ usage: cargo xtask COMMAND
            runs the connector's conformance kit against your AMQP 1.0 broker; --help lists the arguments
   soak     runs the simulations with new seeds for an hour (release build); `cargo xtask soak MINUTES` sets the time
   book     builds the manual as a book in target/book (needs mdbook: `cargo install --locked mdbook`)
-  fuzz     runs each fuzz target for 60 seconds (needs the nightly toolchain); `cargo xtask fuzz SECONDS` sets the time
+  fuzz     runs each fuzz target for 60 seconds; `cargo xtask fuzz SECONDS` sets the time
   screenshot
            regenerates docs/status-page.png from sample data, with headless Chromium
   third-party

@@ -95,7 +95,7 @@ impl ForeignComputerTable {
 
     fn learn(&self, computer: &ForeignComputerEntry, guid: Guid) {
         let Some(reason) = computer.config.guid_conflict(guid) else {
-            let guid = Some(guid).filter(|_| computer.config.guid.is_none());
+            let guid = computer.config.guid.is_none().then_some(guid);
             return self.records.learn(
                 &computer.prefix,
                 DirectoryQueueIds { shown_as: &computer.config.name, guid, private_id: None },

@@ -150,7 +150,7 @@ impl RouteEntry {
             guid: config.from.guid_at(computer.as_ref().map_or(services.own, |computer| computer.guid)),
             clock_skew: services.clock_skew,
             replies: services.replies.clone(),
-            counters: previous.map(|entry| Arc::clone(&entry.counters)).unwrap_or_default(),
+            counters: previous.map_or_default(|entry| Arc::clone(&entry.counters)),
             journal,
             reader_lock: before.reader_locks().of(queue),
             pace: ConfirmPace::new(),

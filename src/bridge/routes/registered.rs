@@ -89,10 +89,10 @@ impl QueueObject {
     pub(super) fn demands(&self) -> Option<String> {
         let known = self.known();
         let describe = |queue: &Arc<Queue>| {
-            let access = queue.access.as_ref().map(ToString::to_string).unwrap_or_default();
+            let access = queue.access.as_ref().map_or_default(ToString::to_string);
             format!("{access}; {:?}; {:?}", queue.authenticate, queue.privacy)
         };
-        known.last.map(|_| known.queue.as_ref().map(describe).unwrap_or_default())
+        known.last.map(|_| known.queue.as_ref().map_or_default(describe))
     }
 
     fn shown_as(&self, directory: &dyn Directory) -> String {

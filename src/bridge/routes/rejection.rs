@@ -350,5 +350,5 @@ pub(crate) fn wrong_form(name: &str, host: &str) -> Option<&'static str> {
 }
 
 fn did_you_mean(name: Option<&str>) -> String {
-    name.map(|name| format!("; did the sender mean {name}?")).unwrap_or_default()
+    name.map_or_default(|name| format!("; did the sender mean {name}?"))
 }

@@ -43,8 +43,7 @@ impl ReturnEntry {
     pub(crate) fn new(config: ReturnRoute, options: &Options, before: &[Arc<Self>]) -> Self {
         let previous = before.iter().find(|entry| entry.config.name == config.name);
         let options = options.return_route(&config.name);
-        let (counters, sharing) =
-            previous.map(|it| (Arc::clone(&it.counters), Arc::clone(&it.sharing))).unwrap_or_default();
+        let (counters, sharing) = previous.map_or_default(|it| (Arc::clone(&it.counters), Arc::clone(&it.sharing)));
         Self {
             config,
             options,

@@ -98,7 +98,7 @@ impl SecurityChecker {
         let claimed = claimed.map_err(|wrong| match wrong {
             WrongOwner::DirectoryUnavailable => NotAdmitted::Later(wrong.to_string()),
             wrong => {
-                let certificate = certificate.map(described).unwrap_or_default();
+                let certificate = certificate.map_or_default(described);
                 Rejection::WrongOwner { wrong, certificate, has_directory: self.directory.is_some() }.into()
             }
         })?;

@@ -16,7 +16,7 @@ pub(crate) struct ReplayCommand {
 
 impl ReplayCommand {
     pub(crate) fn new(config_file: Option<&Path>) -> Self {
-        Self { config: config_file.map(config_option).unwrap_or_default().into() }
+        Self { config: config_file.map_or_default(config_option).into() }
     }
 
     /// Returns the command for the failed messages of a route. Without a route, it names the queue, or `failed` in place
@@ -40,7 +40,7 @@ impl ReplayCommand {
 /// Returns `--config` with a leading space, or nothing for the file that commands use without it.
 pub(crate) fn config_option(file: &Path) -> String {
     let file = std::path::absolute(file).ok().filter(|file| file != Path::new(SYSTEM_FILE));
-    file.map(|file| format!(" --config {}", shell_quoted(&file.to_string_lossy()))).unwrap_or_default()
+    file.map_or_default(|file| format!(" --config {}", shell_quoted(&file.to_string_lossy())))
 }
 
 #[cfg(test)]

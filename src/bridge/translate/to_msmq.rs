@@ -375,7 +375,7 @@ fn checked_label(text: &str) -> Result<WideText, Unsendable> {
     if label.units() > MessageProperties::MAX_LABEL_UNITS {
         return Err(Unsendable::Label(label.units()));
     }
-    if label.as_wire().chunks_exact(2).any(|unit| unit == [0, 0]) {
+    if label.has_nul() {
         return Err(Unsendable::Header { name: "msmq-label", what: "invalid: an MSMQ label cannot contain a NUL" });
     }
     Ok(label)

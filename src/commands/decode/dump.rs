@@ -32,7 +32,7 @@ fn digits(text: &str) -> Result<Option<Vec<u8>>, DecodeInputError> {
 /// Decodes pairs of hex digits, ignoring an unpaired last digit.
 pub(super) fn bytes_of(digits: &str) -> Vec<u8> {
     let digits: Vec<u8> = digits.chars().filter_map(|digit| digit.to_digit(16)).map(|digit| digit as u8).collect();
-    digits.chunks_exact(2).map(|pair| pair.iter().fold(0, |byte, digit| byte << 4 | digit)).collect()
+    digits.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect()
 }
 
 /// A line of a dump.

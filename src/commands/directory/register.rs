@@ -309,7 +309,7 @@ async fn sites(registrar: &Registrar, wanted: &[String]) -> Result<Vec<Guid>, Re
 fn is_of_another(manager: &Object, own: Guid, own_keys: &[PublicKey]) -> bool {
     let registered = manager.values("mSMQEncryptKey").first();
     let is_ours = |value: &Bytes| {
-        let registered = read_public_keys(value).map(|published| published.keys).unwrap_or_default();
+        let registered = read_public_keys(value).map_or_default(|published| published.keys);
         registered.named().any(|(_, key)| own_keys.contains(key))
     };
     manager.guid() != Some(own) && registered.is_some_and(|value| !value.is_empty() && !is_ours(value))

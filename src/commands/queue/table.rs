@@ -84,9 +84,9 @@ fn row(row: &PeekRow, stored_id: Option<&String>) -> String {
         (shown(&row.message_id.as_ref().or(stored_id).cloned()), shown(&row.delivery), shown(&row.sent_at));
     let _ = write_escaped!(out, "{id:<48}  {sent:<20}  {delivery:<13}  {:>9} bytes  {label:?}", row.bytes);
     if row.class.is_some() || row.reason.is_some() {
-        let from = row.origin.as_ref().map(|origin| format!(" from {origin}")).unwrap_or_default();
-        let reason = row.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-        let at = row.set_aside_at.as_ref().map(|at| format!(" at {at}")).unwrap_or_default();
+        let from = row.origin.as_ref().map_or_default(|origin| format!(" from {origin}"));
+        let reason = row.reason.as_ref().map_or_default(|reason| format!(": {reason}"));
+        let at = row.set_aside_at.as_ref().map_or_default(|at| format!(" at {at}"));
         let _ = write_escaped!(out, "    {}{from}{at}{reason}", shown(&row.class));
     }
     out

@@ -27,7 +27,7 @@ impl BodyReading {
         let BodyConversion { form, policy } = read(to, &FORMS, mode, false);
         let mut options = ReadOptions::default();
         let shape = to.choice("shape", &[("literal", JsonShape::Literal), ("stable", JsonShape::Stable)]);
-        options.shape = shape.map(|shape| shape.value).unwrap_or_default();
+        options.shape = shape.map_or_default(|shape| shape.value);
         (options.lists, options.code_page) = (read_lists(to), read_code_page(to));
         let is_json = form == Some(OutputFormat::Json);
         require_form(to, "shape", is_json || options.shape == JsonShape::Literal, "\"json\"");
@@ -56,8 +56,7 @@ impl BodyReading {
             OutputFormat::Json => "JSON",
         };
         let lists = if self.options.lists.is_empty() { "" } else { ", with arrays for to.lists" };
-        let code_page =
-            self.options.code_page.map(|page| format!("; 8-bit text is read as {page}")).unwrap_or_default();
+        let code_page = self.options.code_page.map_or_default(|page| format!("; 8-bit text is read as {page}"));
         let others = match conversion.policy {
             BodyPolicy::Pass => "pass unchanged, with the header msmq-body-unread",
             BodyPolicy::SetAside => "fail, and go to on_failure.refused",

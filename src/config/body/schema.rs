@@ -53,7 +53,7 @@ fn describe_with<'s>(schema: &Schema, mut names: impl Iterator<Item = &'s str>) 
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    let file = schema.files().first().map(String::as_str).unwrap_or_default();
+    let file = schema.files().first().map_or_default(String::as_str);
     format!("the schema {} ({}{rest})", Escaped(file), shown.join(", "))
 }
 

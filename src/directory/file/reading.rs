@@ -241,7 +241,7 @@ fn read_keys(section: &Section<'_>) -> PublicKeys {
              \"…\", enhanced = \"…\", aes = \"…\" }";
         section.error("key_files", line, text.to_owned());
     }
-    first.map(PublicKeys::all).unwrap_or_default()
+    first.map_or_default(PublicKeys::all)
 }
 
 /// Warns if a key is too short for any of `providers`; such a key is never used for encryption.

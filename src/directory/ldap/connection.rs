@@ -513,7 +513,7 @@ fn bind_failure(bind_dn: &str, result: &LdapResult) -> LdapFailure {
     const OF_THE_LOGIN: [u32; 7] = [7, 8, 13, 48, 49, 50, 53];
     let meaning = meaning_of_login(&result.text);
     let kind = if OF_THE_LOGIN.contains(&result.rc) { LdapFailureKind::Login(meaning) } else { LdapFailureKind::Lost };
-    let meaning = meaning.map(|meaning| format!(": {meaning}")).unwrap_or_default();
+    let meaning = meaning.map_or_default(|meaning| format!(": {meaning}"));
     LdapFailure { kind, reason: format!("login as {} was refused{meaning}: {}", Escaped(bind_dn), described(result)) }
 }
 

@@ -148,7 +148,7 @@ impl ServerPool {
             return Arc::clone(known);
         }
         let config = LdapConfig { uris: uris.to_vec(), ..LdapConfig::clone(&self.config) };
-        let logins = domains.first().map(|other| Arc::clone(&other.logins)).unwrap_or_default();
+        let logins = domains.first().map_or_default(|other| Arc::clone(&other.logins));
         let pool = Self::sharing(config, self.clock, logins, Arc::clone(&self.last_read));
         let pool = Arc::new(Self { outage_advice: Some(advice()), ..pool });
         domains.push(Arc::clone(&pool));
@@ -401,7 +401,7 @@ impl ServerPool {
         *self.advice.lock().unwrap_or_else(PoisonError::into_inner) = match opened.as_ref().map_err(|it| &it.kind) {
             Err(LdapFailureKind::Tls(advice)) => Some((advice.cause.clone(), advice.remedy.clone())),
             Err(LdapFailureKind::Login(meaning)) => Some((
-                format!("the directory refuses the login{}", meaning.map(|it| format!(": {it}")).unwrap_or_default()),
+                format!("the directory refuses the login{}", meaning.map_or_default(|it| format!(": {it}"))),
                 "correct the account, or bind_dn and its password in [directory]; then run mqbridge reload".to_owned(),
             )),
             Err(_) => self.outage_advice.clone(),

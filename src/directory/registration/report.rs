@@ -48,7 +48,7 @@ pub(crate) fn report_of_foreign(
 /// Returns whether a queue manager has published keys, none of which is in `keys`.
 pub(crate) fn has_other_keys(manager: &Object, keys: &PublicKeys) -> bool {
     let Some(value) = manager.values("mSMQEncryptKey").first().filter(|value| !value.is_empty()) else { return false };
-    let registered = read_public_keys(value).map(|published| published.keys).unwrap_or_default();
+    let registered = read_public_keys(value).map_or_default(|published| published.keys);
     !registered.named().any(|(_, key)| keys.named().any(|(_, known)| known == key))
 }
 
@@ -357,7 +357,7 @@ impl FindingsBuilder<'_> {
                 self.register
             )),
             (Some(ours), Some(theirs)) => {
-                let first = unread.map(|unread| format!("; first, {}", sighup(unread))).unwrap_or_default();
+                let first = unread.map_or_default(|unread| format!("; first, {}", sighup(unread)));
                 self.unregistered(&format!(
                     "encrypt with {what}: with a key other than the bridge's. The directory has {}, the bridge \
                      has {}; it can decrypt such messages only while it keeps the former key{first}",

@@ -7,7 +7,7 @@ use redb::ReadableTable;
 
 use super::{Batch, MessageHistory, QuotaMode, in_stream};
 use crate::store::engine_errors::DatabaseFailure;
-use crate::store::schema::{self, MessageKey, Row, RowHeader};
+use crate::store::schema::{self, Row, RowHeader};
 use crate::store::{
     Change, Enqueued, IfFull, NewMessage, Position, QueueId, Reason, Requeue, Requeued, RetentionQueue, SetAside,
     StoreError, Transfer, TransferItem, Transferred,
@@ -163,7 +163,7 @@ impl<'r> Batch<'_, 'r> {
         // Insert at once: the keys may precede existing rows, and the bulk insert at the end can only append.
         let (Some((first, _)), Some((last, _))) = (moved.first(), moved.last()) else { return Ok(outcome) };
         let rows = moved.iter().map(|(key, place)| (key, encoded.get(place.clone()).unwrap_or_default()));
-        if self.messages.range::<&MessageKey>(first..=last)?.next().is_some() {
+        if self.messages.range(first..=last)?.next().is_some() {
             for (key, row) in rows {
                 self.messages.insert(key, row)?;
             }

@@ -5,7 +5,7 @@ use redb::{ReadableTable, WriteTransaction};
 use super::Batch;
 use crate::store::engine_errors::DatabaseFailure;
 use crate::store::request_queue::FrameTest;
-use crate::store::schema::{self, MessageKey, Row, RowHeader};
+use crate::store::schema::{self, Row, RowHeader};
 use crate::store::{Position, QueueId};
 
 /// Positions at most this far apart are removed in one range scan; more distant ones are looked up separately.
@@ -68,7 +68,7 @@ impl Batch<'_, '_> {
             let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
             let (first, last) = (schema::message_key(queue, *first), schema::message_key(queue, *last));
             let mut wanted = run;
-            self.messages.retain_in::<&MessageKey, _>(&first..=&last, |key, value| {
+            self.messages.retain_in(&first..=&last, |key, value| {
                 let position = schema::position_of(key);
                 while let [gone, rest @ ..] = wanted
                     && *gone < position
@@ -110,7 +110,7 @@ mod tests {
         let store = Store::open(&folder.path().join("store.redb"), options).unwrap();
         let [outgoing, sent] = ["outgoing:a", "sent:a"].map(|name| store.queue(name).unwrap());
         let mut positions = Vec::new();
-        for (first, size) in [b'y', b'n'].into_iter().cycle().zip([70, 70, 2500, 2500, 70_000, 70_000, 70, 70]) {
+        for (first, size) in b"yn".iter().copied().cycle().zip([70, 70, 2500, 2500, 70_000, 70_000, 70, 70]) {
             let message = NewMessage::plain(outgoing, 0, [vec![first], vec![0; size - 1]].concat().into(), 0);
             let Ok(Enqueued::Stored(position)) = store.restore(message, None).await else { panic!("not stored") };
             positions.push(position);

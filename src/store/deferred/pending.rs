@@ -187,7 +187,7 @@ impl WriterState {
     fn depends_on_pending(&self, message: &NewMessage) -> bool {
         let is_out_of_turn = |part: &InSequence| {
             self.pending.sequences.get(&part.key).is_some_and(|open| {
-                let last = open.steps.back().map(|last| IncomingSequence::after(last.part.place)).unwrap_or_default();
+                let last = open.steps.back().map_or_default(|last| IncomingSequence::after(last.part.place));
                 let is_next = open.queue == message.queue && last.turn(part.place) == OrderCheck::Now;
                 !is_next && self.sequences.turn(part).0 != OrderCheck::Past
             })

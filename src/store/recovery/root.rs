@@ -91,7 +91,7 @@ fn search(file: &PageFile<'_>) -> Catalog {
         let messages = queues.values().fold(0_u64, |sum, queue| sum.saturating_add(queue.messages));
         is_usable.then(|| ((next_arrival(&queues), Reverse(messages), queues.len()), catalog))
     });
-    catalogs.max_by_key(|(age, _)| *age).map(|(_, catalog)| catalog).unwrap_or_default()
+    catalogs.max_by_key(|(age, _)| *age).map_or_default(|(_, catalog)| catalog)
 }
 
 pub(super) fn read_queues(file: &PageFile<'_>, tree: Tree) -> (BTreeMap<u32, QueueRow>, TreeDamage) {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::PoisonError;
 
-use redb::ReadableDatabase;
+use redb::{ReadableDatabase, ReadableTable};
 
 use super::{Writer, catch_panic, refuse};
 use crate::store::deferred::pending::{BatchScopes, ExecutionPath, OrderingScope};

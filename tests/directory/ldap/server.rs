@@ -300,6 +300,7 @@ fn tls(certificate: &str) -> Arc<ServerConfig> {
     let key =
         format!("{}/tests/fixtures/vectors/keys/{}.pem", env!("CARGO_MANIFEST_DIR"), crate::harness::pki::LEAF.key);
     let key = PrivateKeyDer::from_pem_slice(&std::fs::read(key).unwrap()).unwrap();
+    #[expect(deprecated, reason = "the provider that the bridge uses")]
     let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     Arc::new(builder.with_single_cert(vec![certificate], key).unwrap())

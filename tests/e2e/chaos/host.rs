@@ -56,7 +56,7 @@ impl BridgeHost {
 
     /// Writes the route of a queue. `acknowledge` is optional because the released version lacks that key.
     pub(super) fn route(&self, queue: &str, acknowledge: Option<&str>) {
-        let setting = acknowledge.map(|setting| format!("acknowledge = \"{setting}\"")).unwrap_or_default();
+        let setting = acknowledge.map_or_default(|setting| format!("acknowledge = \"{setting}\""));
         // No queue is bound to this exchange, so a message that is set aside counts as lost.
         let aside = "[on_failure]\nrefused = \"exchange:amq.fanout\"";
         let aside = if acknowledge == Some("confirmed") { aside } else { "" };

@@ -79,7 +79,7 @@ static KEYS: std::sync::LazyLock<(String, String)> = std::sync::LazyLock::new(||
 pub(super) fn route(index: usize, settings: Settings, names: &Names) -> String {
     let Settings { acknowledge, delivery, is_amqp10, revision, .. } = settings;
     let (queue, connector) = (names.queue(settings), if is_amqp10 { "bus" } else { "rabbit" });
-    let key = |name: &str, value: Option<String>| value.map(|value| format!("{name} = {value}\n")).unwrap_or_default();
+    let key = |name: &str, value: Option<String>| value.map_or_default(|value| format!("{name} = {value}\n"));
     let window = settings.window.map(|count| count.to_string());
     let quota = key("quota", settings.quota_mib.map(|size| format!("'{size} MiB'")));
     let is_short = settings.ledger.is_some() && settings.is_confirmed() && revision % 2 == 1;

@@ -77,7 +77,7 @@ fn an_escape_in_the_name_of_a_sender_is_a_warning() {
 fn a_backslash_in_double_quotes_is_named_as_the_cause() {
     for name in ["alice", "xavier", "ursula", "Ute", "sam"] {
         let wrong = wrong_in_route(&route_from(&format!("senders = [\"CORP\\{name}\"]")));
-        let first = wrong.first().map(String::as_str).unwrap_or_default();
+        let first = wrong.first().map_or_default(String::as_str);
         assert!(first.starts_with("routes/orders.toml:3: not TOML: ") && first.ends_with(
             "; in double quotes a backslash begins an escape: write 'private$\\orders' or 'CORP\\alice' in single quotes"), "{wrong:?}");
     }

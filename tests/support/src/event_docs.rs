@@ -101,5 +101,5 @@ fn rows(head: &str) -> Vec<String> {
 /// Returns each piece in backquotes, with the text before it.
 fn quoted(text: &str) -> Vec<(&str, String)> {
     let pieces: Vec<&str> = text.split('`').collect();
-    pieces.chunks_exact(2).map(|pair| (pair[0], pair[1].to_owned())).collect()
+    pieces.as_chunks::<2>().0.iter().map(|pair| (pair[0], pair[1].to_owned())).collect()
 }

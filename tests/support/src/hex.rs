@@ -21,5 +21,5 @@ pub fn decode(text: &str) -> Bytes {
         .map(|digit| digit.to_digit(16).expect("a hexadecimal digit") as u8)
         .collect();
     assert!(digits.len().is_multiple_of(2), "an odd number of digits: {text}");
-    digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect()
+    digits.as_chunks::<2>().0.iter().map(|pair| pair[0] << 4 | pair[1]).collect()
 }

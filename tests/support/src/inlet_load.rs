@@ -41,7 +41,6 @@ pub async fn expect(inlet: &mut dyn Inlet, number: usize) -> Delivery {
 }
 
 /// After a close the next consumer gets exactly the unsettled messages, unchanged and in order.
-#[expect(clippy::print_stdout, reason = "a failure shows its case")]
 pub async fn check_handover<C: Connector>(connect: impl Fn() -> C, queue: &str, is_single_active: bool) {
     let _shared = WRITE_AHEAD_LOG.read().await;
     // The first message stays unsettled, so that no acknowledgment can cover several.

@@ -64,5 +64,5 @@ pub use shared::{SharedBroker, SharedDomain};
 pub use skip::{SKIP_FILE_VARIABLE, left_out, require, skip};
 #[cfg(feature = "token-server")]
 pub use token_server::{Issuer, Outage, TokenServer};
-pub use windows::{actionlint, dotnet, powershell, windows_sysroot};
+pub use windows::{actionlint, dotnet, powershell, windows_target};
 pub use wine::Wine;

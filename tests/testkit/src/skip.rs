@@ -20,7 +20,6 @@ const STRICT_VARIABLE: &str = "MQBRIDGE_TEST_SKIP_FAILS";
 /// # Panics
 ///
 /// If the skip cannot be recorded, because the test would then count as passed.
-#[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn skip(requirement: &str, reason: &dyn Display) {
     let is_set = |variable| std::env::var_os(variable).is_some();
     assert!(is_set(SKIP_FILE_VARIABLE) || !is_set(STRICT_VARIABLE), "this test needs {requirement}: {reason}");
@@ -33,7 +32,6 @@ pub fn skip(requirement: &str, reason: &dyn Display) {
 ///
 /// If the tool is installed and fails.
 #[track_caller]
-#[expect(clippy::panic, reason = "a test fails by panicking")]
 pub fn require<T>(requirement: &str, setup: Result<T, TestkitError>) -> Option<T> {
     match setup {
         Ok(tool) => Some(tool),

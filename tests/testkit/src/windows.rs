@@ -2,9 +2,11 @@
 //! package if it is missing.
 
 use std::path::PathBuf;
+use std::process::Command;
 
 use crate::TestkitError;
 use crate::conda::CondaPackage;
+use crate::install::run_installer;
 
 /// Returns the path of `pwsh`.
 pub fn powershell() -> Result<PathBuf, TestkitError> {
@@ -21,9 +23,11 @@ pub fn actionlint() -> Result<PathBuf, TestkitError> {
     Ok(installed(&CondaPackage("actionlint=1.7"))?.join("bin/actionlint"))
 }
 
-/// A sysroot with Rust's standard library for Windows. Its version must be that of `rust-toolchain.toml`.
-pub fn windows_sysroot() -> Result<PathBuf, TestkitError> {
-    installed(&CondaPackage("rust-std-x86_64-pc-windows-msvc=1.95.0"))
+/// Adds the standard library for Windows to the Rust toolchain, and returns the name of the target.
+pub fn windows_target() -> Result<&'static str, TestkitError> {
+    let target = "x86_64-pc-windows-msvc";
+    run_installer(Command::new("rustup").args(["target", "add", target]))?;
+    Ok(target)
 }
 
 fn installed(package: &CondaPackage) -> Result<PathBuf, TestkitError> {

@@ -248,7 +248,7 @@ fn read(message: BasicGetMessage) -> ArrivedMessage {
         durable: *properties.delivery_mode() == Some(2),
         expiration: text(properties.expiration()).map(|time| time.parse().unwrap()),
         content_type: text(properties.content_type()),
-        headers: properties.headers().as_ref().map(table).unwrap_or_default(),
+        headers: properties.headers().as_ref().map_or_default(table),
         body: Bytes::from(delivery.data),
     }
 }

@@ -105,7 +105,7 @@ impl Sender {
         let found = self.links.extract_if(.., |_, link| link.their_handle == Some(detach.handle.0)).next();
         let Some((handle, link)) = found.filter(|(_, link)| link.phase != LinkPhase::Detaching) else { return Ok(()) };
         self.connection.session.detach(handle, detach.closed)?;
-        let place = link.node.as_ref().map(|node| format!(" to {node:?}")).unwrap_or_default();
+        let place = link.node.as_ref().map_or_default(|node| format!(" to {node:?}"));
         let fault = BrokerError::told(&format!("the broker closed the link{place}"), detach.error.as_ref());
         if self.unsettled.values().any(|ticket| link.serves(&ticket.to)) {
             self.refuse_largest(&link, &fault);

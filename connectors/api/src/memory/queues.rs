@@ -89,13 +89,13 @@ impl MemoryBroker {
     pub fn drain(&self, queue: &str) -> Vec<IncomingMessage> {
         let mut state = self.0.state();
         let found = state.queues.by_name.get_mut(queue);
-        found.map(|queue| std::mem::take(&mut queue.ready).into_values().collect()).unwrap_or_default()
+        found.map_or_default(|queue| std::mem::take(&mut queue.ready).into_values().collect())
     }
 
     /// Removes and returns the dead letters of a queue, in the order they were refused.
     pub fn refused(&self, queue: &str) -> Vec<IncomingMessage> {
         let mut state = self.0.state();
-        state.queues.by_name.get_mut(queue).map(|queue| std::mem::take(&mut queue.refused)).unwrap_or_default()
+        state.queues.by_name.get_mut(queue).map_or_default(|queue| std::mem::take(&mut queue.refused))
     }
 }
 

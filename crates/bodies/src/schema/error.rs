@@ -7,7 +7,7 @@ use crate::{BodyDecodeError, BodyEncodeError};
 
 /// The error for a schema that is malformed, incomplete, or uses what is not supported.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{file}{}: {problem}", line.map(|line| format!(", line {line}")).unwrap_or_default())]
+#[error("{file}{}: {problem}", line.map_or_default(|line| format!(", line {line}")))]
 pub struct InvalidSchema {
     pub(super) file: String,
     pub(super) line: Option<u32>,
@@ -92,8 +92,8 @@ impl From<Failure> for SchemaMismatch {
         let (text, may_quote) = match failure {
             Failure::Member { path, problem, quoted_name, advice } => {
                 let subject = subject(&path);
-                let name = quoted_name.map(|name| format!(": {name:?}")).unwrap_or_default();
-                let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();
+                let name = quoted_name.map_or_default(|name| format!(": {name:?}"));
+                let advice = advice.map_or_default(|advice| format!("; {advice}"));
                 let text = format!("{subject} {problem}{name}{advice}");
                 return Self { text, redacted: format!("{subject} {problem}{advice}") };
             }

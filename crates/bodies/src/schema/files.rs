@@ -215,7 +215,7 @@ impl<'f> Folder<'f> {
         }
         let Some(first) = found.first() else {
             let invalid = self.files.iter().find_map(|file| file.as_ref().err());
-            let hint = invalid.map(|invalid| format!(", or correct {invalid}")).unwrap_or_default();
+            let hint = invalid.map_or_default(|invalid| format!(", or correct {invalid}"));
             return Err(format!(
                 "no .xsd file in the same folder has the imported namespace {namespace:?}; copy all files that the tool \
                  has written{hint}"

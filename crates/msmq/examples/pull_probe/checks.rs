@@ -25,7 +25,7 @@ pub(super) async fn logins(reader: &Reader<'_>, report: &mut Report<'_>) -> Resu
         Err(error) => format!("not accepted ({:?})", error.kind()),
     };
     let mut result = peek_once(reader.open_anonymously().await).await;
-    let reason = result.as_ref().err().map(|error| format!(": {error}")).unwrap_or_default();
+    let reason = result.as_ref().err().map_or_default(|error| format!(": {error}"));
     report.fact("2 anonymous", outcome(&result) + &reason)?;
     if let Some(account) = reader.account {
         result = peek_once(reader.open(Access::Peek).await).await;
@@ -164,7 +164,7 @@ fn save_message(message: &RemoteMessage, folder: &Path, stem: &str, report: &mut
     };
     let properties = &queued.message.properties;
     save(&folder.join(format!("{stem}.body")), &properties.body)?;
-    let label = properties.label.as_ref().map(WideText::to_text).unwrap_or_default();
+    let label = properties.label.as_ref().map_or_default(WideText::to_text);
     let mut facts =
         vec![format!("read, label \"{}\", body of {} bytes", label.escape_default(), properties.body.len())];
     let flags = [

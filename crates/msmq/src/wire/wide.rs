@@ -46,7 +46,7 @@ impl WideText {
 
     /// Returns whether the string has an embedded NUL, at which most readers would truncate it.
     pub fn has_nul(&self) -> bool {
-        self.0.chunks_exact(2).any(|unit| unit == [0, 0])
+        self.0.as_chunks().0.contains(&[0, 0])
     }
 
     /// Returns whether the string is empty.

@@ -8,8 +8,6 @@ use crate::command::cargo_command;
 use crate::report::Report;
 use crate::{python, step};
 
-const WINDOWS: &str = "x86_64-pc-windows-msvc";
-
 const FOREST_SERVERS: &str = "tests/domain/forest_servers";
 const JUDGE: &str = "tests/domain/judge";
 const PROTON_BROKER: &str = "tests/testkit/src/proton_broker";
@@ -88,13 +86,9 @@ pub(super) fn run(scope: Scope) -> Report {
         let workflows = ["release", "test", "windows"].map(|name| format!(".github/workflows/{name}.yml"));
         check(&mut report, "workflows", Command::new(program).args(workflows));
     }
-    if let Some(sysroot) = report.require("msmq for Windows", "rust-std-windows", testkit::windows_sysroot()) {
+    if let Some(target) = report.require("msmq for Windows", "rust-std-windows", testkit::windows_target()) {
         let mut build = cargo_command(&["check", "--package", "msmq", "--lib", "--examples"]);
-        // With --target, cargo does not apply these flags to build scripts and macros.
-        build
-            .args(["--features", "remote", "--target", WINDOWS])
-            .env("CARGO_ENCODED_RUSTFLAGS", format!("--sysroot={}", sysroot.display()));
-        check(&mut report, "msmq for Windows", &mut build);
+        check(&mut report, "msmq for Windows", build.args(["--features", "remote", "--target", target]));
     }
     report
 }

@@ -105,6 +105,7 @@ impl<'a> PublishPreparer<'a> {
     }
 
     /// Builds the broker's form of a message. `is_repeat` means that it may have been published before.
+    #[expect(clippy::result_large_err, reason = "the success is larger still")]
     pub(super) async fn prepare(
         &mut self,
         DecodedMessage { stored, message }: DecodedMessage,

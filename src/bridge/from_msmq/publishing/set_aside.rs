@@ -61,7 +61,7 @@ impl SetAsideHandler {
     pub(crate) fn answers(&self, message: Option<&SessionMessage>, class: MessageClass) -> Vec<NewMessage> {
         // The local address only matters for names with an IP address, which were checked on arrival.
         const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        message.map(|message| self.acknowledger.all(message, class, CALLED)).unwrap_or_default()
+        message.map_or_default(|message| self.acknowledger.all(message, class, CALLED))
     }
 
     /// Moves each message to its sub-queue, or to the dead-letter queue if none is given. On error the message stays in

@@ -281,7 +281,7 @@ impl Ingress {
         let about = MessageId::from_wire(message.properties.correlation_id);
         if class.is_negative() {
             // An acknowledgment names the original destination as its response queue.
-            let queue = message.response_queue().map(|queue| format!(" for {queue}")).unwrap_or_default();
+            let queue = message.response_queue().map_or_default(|queue| format!(" for {queue}"));
             tracing::warn!(
                 event = "message_not_delivered", message_id = %about, class = %class, peer = %peer,
                 source_machine = %message.id().source,

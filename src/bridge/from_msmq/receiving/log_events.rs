@@ -17,7 +17,7 @@ pub(crate) struct MessageLogFields {
 
 impl MessageLogFields {
     pub(crate) fn of(message: &UserMessage, peer: Peer) -> Self {
-        let destination = message.destination().map(|name| name.to_string()).unwrap_or_default();
+        let destination = message.destination().map_or_default(|name| name.to_string());
         let sender = message.security.as_ref().and_then(|security| match security.sender() {
             Ok(SenderId::Sid(sid)) => Some(sid.to_string()),
             Ok(SenderId::QueueManager(machine)) => Some(machine.to_string()),

@@ -234,6 +234,6 @@ impl Ingress {
 /// the key includes its address.
 fn duplicate_key(message: &UserMessage, sender: IpAddr) -> MessageId {
     let MessageId { source, ordinal } = message.id();
-    let destination = message.destination().map(|name| name.to_string().to_lowercase()).unwrap_or_default();
+    let destination = message.destination().map_or_default(|name| name.to_string().to_lowercase());
     MessageId { source: Guid::derived(source, &format!("refused {destination} {}", sender.to_canonical())), ordinal }
 }

@@ -89,7 +89,7 @@ pub enum QueueError {
     /// There is no such queue.
     #[error(
         "there is no queue {name}{}; see mqbridge queue list",
-        .nearest.as_deref().map(|nearest| format!(" (did you mean {}?)", shell_quoted(nearest))).unwrap_or_default()
+        .nearest.as_deref().map_or_default(|nearest| format!(" (did you mean {}?)", shell_quoted(nearest)))
     )]
     Unknown {
         /// The name as the operator gave it.
@@ -150,7 +150,7 @@ impl QueueAdmin {
     /// Returns the acknowledgments of this class to send for a message.
     fn answers(&self, packet: Option<&StoredPacket>, class: MessageClass) -> Vec<NewMessage> {
         let message = packet.and_then(StoredPacket::session);
-        message.map(|message| self.acknowledger.all(message, class, CALLED)).unwrap_or_default()
+        message.map_or_default(|message| self.acknowledger.all(message, class, CALLED))
     }
 
     /// Takes the reader lock of a queue that messages are sent from. A queue without a route is locked too: its old

@@ -52,7 +52,7 @@ impl QueueAdmin {
     pub(super) fn route_with_queue(&self, queue: &str) -> String {
         let by_format_name = || self.admission.find(&queue.parse().ok()?, CALLED).ok();
         let route = self.admission.routes().of_path(&queue.to_lowercase()).cloned().or_else(by_format_name);
-        route.map(|route| route.config.name.clone()).unwrap_or_default()
+        route.map_or_default(|route| route.config.name.clone())
     }
 
     pub(super) fn return_route(&self, name: &str) -> Option<Arc<ReturnEntry>> {

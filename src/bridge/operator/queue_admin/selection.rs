@@ -116,7 +116,7 @@ impl QueueAdmin {
             let waiting = self.admission.routes().by_name(route).map(|route| route.path());
             // A public queue can have the route's name, unless its machine is named too.
             let waiting = waiting.map(|it| shell_quoted(&if it.contains('\\') { it } else { format!(".\\{it}") }));
-            let waiting = waiting.map(|queue| format!(", or {queue} for those that wait")).unwrap_or_default();
+            let waiting = waiting.map_or_default(|queue| format!(", or {queue} for those that wait"));
             let choices = format!("write \"{FAILED} --where route={route}\" for its failed messages{waiting}");
             return Err(QueueError::Senseless(format!("{route} is a route; {choices}")));
         }

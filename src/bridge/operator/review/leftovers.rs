@@ -88,7 +88,7 @@ impl<'a> Usage<'a> {
 
     /// Returns the connector's virtual host.
     fn add(&mut self, route: &'a str, connector: &'a str, queues: Vec<QueueDeclaration>, declares: bool) -> String {
-        let host = self.commands.get(connector).map(|it| it.virtual_host.clone()).unwrap_or_default();
+        let host = self.commands.get(connector).map_or_default(|it| it.virtual_host.clone());
         for queue in queues {
             let key = (host.clone(), queue.name.clone());
             self.named.insert(key.clone());
@@ -158,6 +158,6 @@ impl<'a> Usage<'a> {
         let clause = |(route, _): &(&str, _)| {
             format!("route {route} has keys that match the binding, so first make sure that they reach another queue; ")
         };
-        dependent.map(clause).unwrap_or_default()
+        dependent.map_or_default(clause)
     }
 }

@@ -110,7 +110,7 @@ impl BridgeView {
         };
         let routes = self.route_count();
         let address = (!listen.is_empty()).then(|| listen.join(", "));
-        let place = address.as_ref().map(|address| format!(" on {address}")).unwrap_or_default();
+        let place = address.as_ref().map_or_default(|address| format!(" on {address}"));
         tracing::info!(
             event = "ready",
             routes,

@@ -177,7 +177,7 @@ impl Summaries {
         let is_due = self.stopped_route.is_due(longest.map_or(0, |(_, queue)| queue.oldest_seconds));
         if let Some((route, queue)) = longest.filter(|_| is_due) {
             let name = &route.config.name;
-            let totals = self.routes.get(name).map(|schedule| schedule.reported).unwrap_or_default();
+            let totals = self.routes.get(name).map_or_default(|schedule| schedule.reported);
             log_route(name, &view.health_of(active, route).state, &totals, Some(queue), Progress::NONE);
         }
     }
@@ -326,7 +326,7 @@ fn log_route(name: &str, state: &RouteState, totals: &RouteTotals, queue: Option
         counted(progress.messages, "message"),
         if queue.is_some() { "forwarded" } else { "taken from the broker" },
         progress.seconds,
-        queue.map(|queue| format!(", {} waiting", queue.depth.messages)).unwrap_or_default()
+        queue.map_or_default(|queue| format!(", {} waiting", queue.depth.messages))
     );
 }
 

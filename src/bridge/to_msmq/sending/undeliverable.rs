@@ -213,7 +213,7 @@ impl SenderContext {
             .zip(acknowledger)
             .and_then(|(message, acknowledger)| acknowledger.companion(message, class, NO_CALLED_ADDRESS));
         let companions: Vec<_> = companion.into_iter().collect();
-        let id = message.as_ref().map(|message| message.id().to_string()).unwrap_or_default();
+        let id = message.as_ref().map_or_default(|message| message.id().to_string());
         let origin = queue.name.to_string();
         let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
         // A failure of the store also fails the removal, which reports it.
@@ -244,7 +244,7 @@ impl SenderContext {
                 } else if keep {
                     self.balances.kept(self.balances.failed(queue.id, route.as_deref()), 1);
                 } else {
-                    let identity = message.as_deref().map(MessageIdentity::of).unwrap_or_default();
+                    let identity = message.as_deref().map_or_default(MessageIdentity::of);
                     self.balances.discard(
                         self.balances.failed(queue.id, route.as_deref()),
                         route.as_deref(),

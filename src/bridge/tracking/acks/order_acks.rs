@@ -34,7 +34,7 @@ impl DestinationKeys {
         {
             return *key;
         }
-        let name = message.destination().map(|name| name.to_string().to_lowercase()).unwrap_or_default();
+        let name = message.destination().map_or_default(|name| name.to_string().to_lowercase());
         let mut key = [0; 16];
         key.copy_from_slice(&Sha256::digest(name.as_bytes())[..16]);
         let field = match field {

@@ -36,7 +36,7 @@ fn label(message: &UserMessage, now: u64) -> String {
 }
 
 fn body(message: &UserMessage) -> String {
-    let queue = message.destination().map(|name| name.to_string()).unwrap_or_default();
+    let queue = message.destination().map_or_default(|name| name.to_string());
     let id = message.id().ordinal;
     format!("<MESSAGE ID>{id:08X}</MESSAGE ID>\r\n<TARGET QUEUE>{queue}</TARGET QUEUE>\r\n")
 }

@@ -102,7 +102,7 @@ pub(super) fn run(args: &ImportArgs, kind: RouteKind, context: &mut CommandConte
     let (mut routes, mut left_out, mut queues) = (Vec::new(), Vec::new(), Vec::new());
     let section = (kind == RouteKind::Pulling).then(|| MachineSection::of(&inventory.machine));
     // Many machines may have a queue of the same name.
-    let prefix = section.as_ref().map(|section| format!("{}-", section.name)).unwrap_or_default();
+    let prefix = section.as_ref().map_or_default(|section| format!("{}-", section.name));
     let names = route_file::names(&inventory.queues, &prefix).into_iter().zip(route_file::names(&inventory.queues, ""));
     for (queue, (route, target)) in inventory.queues.iter().zip(names) {
         if !args.queue.is_empty() && !args.queue.iter().any(|name| queue.is_called(name)) {

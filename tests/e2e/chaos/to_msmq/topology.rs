@@ -74,7 +74,7 @@ impl<'a> ChaosTopology<'a> {
     }
 
     fn route_file(&self) -> String {
-        let prefetch = self.route.prefetch.map(|count| format!("prefetch = {count}")).unwrap_or_default();
+        let prefetch = self.route.prefetch.map_or_default(|count| format!("prefetch = {count}"));
         let to = format!("delivery = 'transactional'\ntime_to_reach_queue = '{}h'", 24 + self.route_changes);
         let queue = &self.queue.name;
         let from = format!("{prefetch}\nacknowledge = 'confirmed'\nledger = '{queue}.ledger'");

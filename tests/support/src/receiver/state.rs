@@ -88,7 +88,7 @@ impl ReceiverState {
                     .extend((!matches!(message.user.destination, QueueField::Direct(_))).then_some(key.0));
                 let sequence = self.sequences.entry(key.clone()).or_default();
                 let is_ignored = self.ignores_obsolete && header.sequence_id < sequence.id;
-                (sequence.accept(message, header, number), Some(key).filter(|_| !is_ignored))
+                (sequence.accept(message, header, number), (!is_ignored).then_some(key))
             }
         };
         if is_accepted {
@@ -146,7 +146,7 @@ impl ReceiverState {
 }
 
 fn number_of(message: &UserMessage) -> u32 {
-    let label = message.properties.label.as_ref().map(ToString::to_string).unwrap_or_default();
+    let label = message.properties.label.as_ref().map_or_default(ToString::to_string);
     let in_label = label.strip_prefix('#').and_then(|number| number.parse().ok());
     in_label.unwrap_or_else(|| u32::from_be_bytes(*message.properties.body.first_chunk().unwrap()))
 }

@@ -49,7 +49,7 @@ impl Response {
 
     pub(super) fn write(&self, stream: &mut impl Write) -> io::Result<()> {
         let Self { status, retry_after, body } = self;
-        let retry_after = retry_after.map(|seconds| format!("Retry-After: {seconds}\r\n")).unwrap_or_default();
+        let retry_after = retry_after.map_or_default(|seconds| format!("Retry-After: {seconds}\r\n"));
         let text = format!(
             "HTTP/1.1 {status} \r\nContent-Type: application/json; charset=utf-8\r\nContent-Length: {}\r\n\
              {retry_after}Connection: close\r\n\r\n{body}",

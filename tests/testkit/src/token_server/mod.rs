@@ -139,6 +139,7 @@ impl Shared {
 fn tls_config(certificates: &Certificates) -> Result<ServerConfig, Box<dyn std::error::Error + Send + Sync>> {
     let chain = vec![CertificateDer::from_pem_file(certificates.server_file())?];
     let key = PrivateKeyDer::from_pem_file(certificates.server_key_file())?;
+    #[expect(deprecated, reason = "the provider that the bridge uses")]
     let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     Ok(builder.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(chain, key)?)
 }

@@ -93,7 +93,7 @@ pub(super) struct StepRecorder(Option<(RemoteTrace, u64)>);
 
 impl StepRecorder {
     pub(super) fn begin(trace: Option<&RemoteTrace>, step: Step, port: u16, opnum: Option<u16>) -> Self {
-        trace.map(|trace| trace.begin(step, port, opnum)).unwrap_or_default()
+        trace.map_or_default(|trace| trace.begin(step, port, opnum))
     }
 
     pub(super) fn sent(&self, bytes: &[u8]) {

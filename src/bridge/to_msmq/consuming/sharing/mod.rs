@@ -418,8 +418,7 @@ impl Sharing {
     /// Returns the open records of this bridge that its restored disk lacks, and that it has not resent yet.
     pub(super) fn own_to_resend(&self, tracker: &DeliveryTracker) -> impl Iterator<Item = SentMessage> {
         let takeover = self.takeover.as_ref().filter(|takeover| takeover.bridge == self.hello.bridge);
-        let open =
-            || self.ledger.open_after(self.hello.bridge, takeover.map(Takeover::last_position).unwrap_or_default());
+        let open = || self.ledger.open_after(self.hello.bridge, takeover.map_or_default(Takeover::last_position));
         let is_missing = |id: &MessageId| !tracker.is_sent_from_here(*id);
         // A restored disk lacks the latest records, so the last one decides whether to look at the others.
         let candidates = open().next_back().filter(is_missing).map(|_| open());

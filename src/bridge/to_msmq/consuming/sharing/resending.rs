@@ -133,6 +133,7 @@ async fn note_order_acks(mut acknowledgments: mpsc::Receiver<TakenAck>, packets:
 
 impl LedgerLink {
     /// The error is the event that a failure has caused.
+    #[expect(clippy::result_large_err, reason = "the error is the event that the caller handles next")]
     pub(crate) async fn resend<P>(
         &mut self,
         preparer: &Preparer,

@@ -129,7 +129,7 @@ impl DeliveryTracker {
             }
             Evidence::New | Evidence::Requeued => false,
         };
-        let options = self.channels.get(&id).map(|channel| channel.options).unwrap_or_default();
+        let options = self.channels.get(&id).map_or_default(|channel| channel.options);
         // What a draining channel has removed is still to come again.
         let is_consuming = self.is_consuming(Some(id));
         let requeued = &mut self.sources.entry(options.source).or_default().requeued;

@@ -92,7 +92,7 @@ impl OutgoingQueue {
             inbox: Mutex::default(),
             disposal: tokio::sync::Mutex::default(),
             progress: Notify::new(),
-            sent_queue: sent_queue.map(OnceLock::from).unwrap_or_default(),
+            sent_queue: sent_queue.map_or_default(OnceLock::from),
             reader_lock: ReaderLock::new(),
             last_used: Mutex::new(now),
             holders: AtomicUsize::new(0),
