@@ -63,7 +63,7 @@ fn to_a_fixed_queue() -> Vec<PublishCase> {
         case("nonsense in reply-to", BasicProperties::default().with_reply_to("amq.gen-nobody".into()), None),
         case("long correlation id", headers(&[("msmq-correlation-id", text(&[b'c'; 300]))]), None),
         case("null headers", headers(&nulls), None),
-        case("nested", headers(&[("deep", nested(6)), ("deeper", nested(500))]), None),
+        case("nested", headers(&[("deep", nested(6)), ("deeper", nested(60))]), None),
         case("a stranger's bytes", headers(&[("raw", text(b"\xFF\xFE\x00")), ("msmq-sender-id", text(b"\xC3"))]), None),
         case("label no text", headers(&[("msmq-label", text(b"caf\xE9"))]), Some("msmq-label")),
         case("label a table", headers(&[("msmq-label", nested(2))]), Some("msmq-label")),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use connector_api::{DeliveryError, Fault, FaultKind, Message};
 use lapin::protocol::{AMQPErrorKind, AMQPHardError, AMQPSoftError};
-use lapin::types::ShortString;
+use lapin::types::{ShortString, is_sendable_short_string};
 use lapin::{Channel, ErrorKind};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -63,8 +63,11 @@ impl DirectReplies {
         addresses.dedup();
         let (mut probe, mut errors) = (self.probe.lock().await, HashMap::new());
         for address in addresses {
-            // An address that is too long is refused when it is encoded.
-            let Ok(name) = ShortString::try_new(address) else { continue };
+            // An address that AMQP cannot carry is refused when it is encoded.
+            if !is_sendable_short_string(address) {
+                continue;
+            }
+            let name = ShortString::from(address);
             let found = timeout(CHECK_TIMEOUT, self.check(&mut probe, &name, peer)).await;
             match found.unwrap_or_else(|_| Requester::Unknown("the broker does not answer".to_owned())) {
                 Requester::Connected => {}

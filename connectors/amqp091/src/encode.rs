@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use connector_api::{DeliveryError, Headers, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
 use lapin::BasicProperties;
-use lapin::types::{AMQPValue, DecimalValue, FieldTable, ShortString};
+use lapin::types::{AMQPValue, DecimalValue, FieldTable, ShortString, is_sendable_short_string};
 
 /// The length of a short string is encoded in one byte.
 const SHORT_STRING_MAX: usize = 0xFF;
@@ -12,10 +12,10 @@ const SHORT_STRING_MAX: usize = 0xFF;
 /// larger value. A longer limit is omitted, because a shorter one would discard the message before its time.
 const EXPIRATION_MAX: u64 = 315_360_000_000;
 
-/// The header that replaces `correlation-id` when the value is too long for a short string.
+/// The header that replaces `correlation-id` when a short string cannot hold the value.
 const CORRELATION_ID: &str = "msmq-correlation-id";
 
-/// The header that replaces `reply-to` when the value is too long for a short string.
+/// The header that replaces `reply-to` when a short string cannot hold the value.
 const REPLY_TO: &str = "msmq-reply-to";
 
 const TRANSIENT: u8 = 1;
@@ -106,7 +106,7 @@ impl Publish {
 /// Returns the text if it fits a short string; otherwise moves it into the header `header`.
 fn property_or_header(text: Option<String>, header: &'static str, headers: &mut Headers) -> Option<String> {
     match text {
-        Some(text) if text.len() > SHORT_STRING_MAX => {
+        Some(text) if !is_sendable_short_string(&text) => {
             headers.set(header, Value::Text(text));
             None
         }
@@ -115,6 +115,10 @@ fn property_or_header(text: Option<String>, header: &'static str, headers: &mut 
 }
 
 fn short(what: &str, text: String) -> Result<ShortString, DeliveryError> {
+    if text.contains('\0') {
+        let reason = format!("the {what} contains a NUL, which AMQP does not allow there");
+        return Err(DeliveryError::Refused { reason });
+    }
     let length = text.len();
     ShortString::try_new(text).map_err(|_| DeliveryError::Refused {
         reason: format!("the {what} has {length} bytes, but AMQP allows at most {SHORT_STRING_MAX}"),
@@ -254,6 +258,20 @@ mod tests {
             Publish::encode(Message { reply_to: Some(long.clone()), ..message(Headers::new()) }, FRAME_MAX).unwrap();
         let headers = encoded.properties.headers().as_ref().unwrap();
         assert_eq!(headers.inner()["msmq-reply-to"], AMQPValue::LongString(long.into()));
+    }
+
+    #[test]
+    fn a_nul_never_reaches_a_short_string() {
+        let text = || "a\0b".to_owned();
+        let plain = || message(Headers::new());
+        let encoded = Publish::encode(Message { correlation_id: Some(text()), ..plain() }, FRAME_MAX).unwrap();
+        assert_eq!(encoded.properties.correlation_id(), &None);
+        let headers = encoded.properties.headers().as_ref().unwrap();
+        assert_eq!(headers.inner()["msmq-correlation-id"], AMQPValue::LongString(text().into()));
+
+        let address = Address { exchange: String::new(), routing_key: text() };
+        let reason = refusal(Message { address, ..plain() }, FRAME_MAX);
+        assert_eq!(reason, "the routing key contains a NUL, which AMQP does not allow there");
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //!
 //! Properties travel in one frame, and RabbitMQ does not respect `frame_max` for it: the publisher may have negotiated
 //! a larger one, and the broker adds headers such as `x-death`. lapin 4.12 closes the connection on such a frame,
-//! which stops all its consumers. So the properties are moved to the front of the body, which can span frames, and restored
-//! when the delivery is decoded.
+//! which stops all its consumers. So the properties are moved to the front of the body, which can span frames, and
+//! restored when the delivery is decoded.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;

@@ -1,8 +1,8 @@
 //! Sanitizes frames from the broker before lapin parses them.
 //!
-//! lapin parses header tables with unbounded recursion on a 2 MiB stack. Headers nested a few hundred levels deep abort
-//! the process, and again after each restart, because the message is still queued. Likewise, a short string that is not
-//! UTF-8 closes the connection repeatedly. RabbitMQ passes both through, so any publisher can send them.
+//! lapin closes the connection over headers that are nested more than 64 levels deep, or a short string that is not
+//! UTF-8, and again after each reconnection, because the message is still queued. RabbitMQ passes both through, so any
+//! publisher can send them.
 //!
 //! [`SanitizedStream`] sits between the socket and lapin. It buffers and inspects the frames that carry sender-controlled
 //! data, content headers and `basic.deliver`, and patches them in place without changing any length:

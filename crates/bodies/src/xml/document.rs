@@ -2,11 +2,11 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 
 use quick_xml::Reader;
-use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::attributes::Attributes;
-use quick_xml::events::{BytesRef, BytesStart, Event};
+use quick_xml::events::{BytesStart, Event};
 
-use crate::decode_error::{BodyDecodeError, excessive, malformed, unsupported};
+use super::references::{referenced, unescaped};
+use crate::decode_error::{BodyDecodeError, excessive, malformed};
 use crate::limits;
 
 /// An XML text with an index of its elements and text nodes, for reading them in any order.
@@ -215,33 +215,6 @@ pub(crate) fn is_blank(text: &str) -> bool {
     text.bytes().all(|byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n'))
 }
 
-fn unescaped(value: Cow<str>) -> Option<Cow<str>> {
-    if !value.contains('&') {
-        return Some(value);
-    }
-    let mut pieces = value.split('&');
-    let mut text = pieces.next()?.to_owned();
-    for piece in pieces {
-        let (name, rest) = piece.split_once(';')?;
-        text.extend([&referenced(name).ok()?, rest]);
-    }
-    Some(text.into())
-}
-
 fn name_length(tag: &str) -> usize {
     tag.find(|letter: char| letter.is_ascii_whitespace() || matches!(letter, '/' | '>')).unwrap_or(tag.len())
-}
-
-/// Resolves a reference such as `amp` or `#xD`.
-fn referenced(name: &str) -> Result<Cow<'static, str>, BodyDecodeError> {
-    match BytesRef::new(name).resolve_char_ref() {
-        Ok(Some(letter)) => Ok(letter.to_string().into()),
-        Ok(None) => match resolve_predefined_entity(name) {
-            Some(text) => Ok(text.into()),
-            None => unsupported("its XML refers to an entity that is not predefined"),
-        },
-        // XML forbids NUL, but .NET writes and reads it.
-        Err(_) if matches!(name, "#x0" | "#0") => Ok("\0".into()),
-        Err(_) => malformed("its XML has an invalid character reference"),
-    }
 }

@@ -4,6 +4,7 @@ pub(crate) mod document;
 pub(crate) mod encoding;
 mod members;
 pub(crate) mod names;
+pub(crate) mod references;
 mod render;
 mod simple;
 pub(crate) mod soap;

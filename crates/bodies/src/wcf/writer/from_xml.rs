@@ -2,14 +2,14 @@
 
 use std::mem;
 
-use quick_xml::escape::resolve_predefined_entity;
-use quick_xml::events::{BytesRef, BytesStart, Event};
-use quick_xml::{Reader, XmlVersion};
+use quick_xml::Reader;
+use quick_xml::events::{BytesStart, Event};
 
 use super::binary_xml::{ADDRESSING, BinaryWriter, SOAP, Tag};
 use super::frame::Frame;
 use super::{WcfOptions, envelope};
 use crate::BodyEncodeError;
+use crate::xml::references::{referenced, unescaped};
 use crate::xml::write::split_name;
 
 pub(super) fn write(text: &str, options: &WcfOptions, frame: &mut Frame) -> Result<(), BodyEncodeError> {
@@ -176,7 +176,7 @@ impl Source<'_> {
                 }
                 Event::Text(text) => self.text.push_str(&text.xml10_content()),
                 Event::CData(text) => self.text.push_str(&text.xml10_content()),
-                Event::GeneralRef(reference) => self.text.push(referenced(&reference).ok_or_else(malformed)?),
+                Event::GeneralRef(reference) => self.text.push_str(&referenced(&reference).map_err(|_| malformed())?),
                 Event::Decl(_) | Event::PI(_) | Event::Comment(_) => {}
                 Event::DocType(_) => return Err(BodyEncodeError::new("its XML has a DTD, which SOAP does not allow")),
                 Event::Eof if self.depth == 0 => return Ok(None),
@@ -192,7 +192,9 @@ fn tag(start: &BytesStart) -> Option<Tag<'static>> {
     // The library's check for duplicates is quadratic; the writer has its own.
     for attribute in start.attributes().with_checks(false) {
         let attribute = attribute.ok()?;
-        let value = attribute.normalized_value(XmlVersion::Implicit1_0).ok()?.into_owned();
+        // XML 1.0, 3.3.3. The library's normalization refuses references that .NET reads.
+        let spaced = attribute.value.replace("\r\n", " ").replace(['\t', '\n', '\r'], " ");
+        let value = unescaped(spaced.into())?.into_owned();
         match split_name(attribute.key.0) {
             ("", "xmlns") => tag.declare("", value),
             ("xmlns", prefix) => tag.declare(prefix.to_owned(), value),
@@ -200,14 +202,4 @@ fn tag(start: &BytesStart) -> Option<Tag<'static>> {
         }
     }
     Some(tag)
-}
-
-fn referenced(reference: &BytesRef) -> Option<char> {
-    let name: &str = reference;
-    match reference.resolve_char_ref() {
-        Ok(Some(letter)) => Some(letter),
-        Ok(None) => resolve_predefined_entity(name)?.chars().next(),
-        // XML forbids NUL, but .NET writes and reads it.
-        Err(_) => matches!(name, "#x0" | "#0").then_some('\0'),
-    }
 }

@@ -34,6 +34,13 @@ fn the_service_namespace_follows_from_a_default_action() {
 }
 
 #[test]
+fn characters_that_xml_forbids_and_dotnet_reads_are_kept() {
+    let body = call_with("<Ping xmlns='urn:shop' k='a\r\n&#xFFFE;'>&#x0;&#xFFFF;</Ping>", |_| {}).unwrap();
+    let holds = |text: &str| body.windows(text.len()).any(|bytes| bytes == text.as_bytes());
+    assert!(holds("a \u{FFFE}") && holds("\0\u{FFFF}"), "{body:?}");
+}
+
+#[test]
 fn what_the_service_would_lose_is_refused() {
     for (text, because) in [
         (order(r#""Parts":[{}]"#), "\"Parts/string\""),

@@ -17,6 +17,7 @@ fn json_survives_a_round_trip_through_xml() {
         ("<a k='&lt;'> x<b/><![CDATA[&]]><!-- c --></a>", r##"{"a":{"@k":"<","b":null,"#text":"x&"}}"##),
         ("<a xmlns:q='http://www.w3.org/2001/XMLSchema-instance' q:nil='1'/>", r#"{"a":null}"#),
         ("<a xmlns:xsi='urn:x' xsi:nil='true'/>", r#"{"a":{"@xmlns:xsi":"urn:x","@xsi:nil":"true"}}"#),
+        ("<a k='&#xFFFE;'>&#x0;&#xFFFF;</a>", "{\"a\":{\"@k\":\"\u{FFFE}\",\"#text\":\"\\u0000\u{FFFF}\"}}"),
         ("<int>five</int>", r#"{"int":"five"}"#),
     ] {
         assert_eq!(converted(xml.as_bytes(), 0, OutputFormat::Json), json);
