@@ -16,7 +16,11 @@ pub(super) struct Program {
 impl Program {
     /// The one that cargo has built with the benchmark's own profile, unless `MQBRIDGE_BENCH_PROGRAM` names another.
     pub(super) fn under_test() -> Self {
-        let built = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("mqbridge");
+        let built = || {
+            let own = std::env::current_exe().unwrap();
+            let found = own.ancestors().map(|folder| folder.join("mqbridge")).find(|path| path.is_file());
+            found.expect("mqbridge is not built with the benchmark's profile")
+        };
         let path = std::env::var_os("MQBRIDGE_BENCH_PROGRAM").map_or_else(built, PathBuf::from);
         Self { words: vec![path], suffix: String::new(), always_stores: false }
     }

@@ -47,8 +47,8 @@ pub(crate) fn unpack_if_missing() -> Result<(), TestkitError> {
 /// space, the folder is among the temporary files.
 fn prefix() -> Result<PathBuf, TestkitError> {
     let program = std::env::current_exe().unwrap_or_default();
-    let profile = program.ancestors().find(|folder| folder.join(".fingerprint").is_dir());
-    match profile.and_then(Path::parent).filter(|target| needs_no_quotes(target)) {
+    let target = program.ancestors().find(|folder| folder.join("CACHEDIR.TAG").is_file());
+    match target.filter(|target| needs_no_quotes(target)) {
         Some(target) => Ok(target.join("rabbitmq")),
         None => Ok(user_root()?.join("rabbitmq")),
     }
