@@ -20,9 +20,9 @@ const MEASURES: [&str; 3] = ["instructions", "trips/1000", "commits/1000"];
 /// Instructions for one message, and round trips to the broker and commits for a thousand. After an intended change,
 /// copy the values that the section prints.
 const RECORDED: [(&str, [f64; 3]); 8] = [
-    ("confirmed", [42_200.0, 2.1, 0.8]),
+    ("confirmed", [50_800.0, 2.1, 0.8]),
     ("large", [2_333_000.0, 129.0, 35.2]),
-    ("stored", [59_400.0, 2.0, 6.1]),
+    ("stored", [68_800.0, 2.0, 6.1]),
     ("encrypted", [58_800.0, 2.2, 1.0]),
     ("transactional", [69_700.0, 124.0, 26.4]),
     ("final-acks", [86_600.0, 2.2, 8.7]),
@@ -32,9 +32,9 @@ const RECORDED: [(&str, [f64; 3]); 8] = [
 
 /// The same for the debug build, beside a compiler. Each case takes a minute there, so only the main ones are counted.
 const RECORDED_DEBUG: [(&str, [f64; 3]); 5] = [
-    ("confirmed", [281_000.0, 3.4, 1.5]),
+    ("confirmed", [360_000.0, 3.4, 1.5]),
     ("large", [3_162_000.0, 129.0, 35.2]),
-    ("stored", [305_000.0, 3.9, 8.5]),
+    ("stored", [408_000.0, 3.9, 8.5]),
     ("transactional", [700_000.0, 131.0, 43.9]),
     ("to-msmq-transactional", [635_000.0, 5.3, 32.1]),
 ];

@@ -17,7 +17,7 @@ const SHORT: usize = if cfg!(debug_assertions) { 128 } else { 512 };
 const LONG: usize = if cfg!(debug_assertions) { 640 } else { 4608 };
 
 /// The entry points of mimalloc that allocate. Calls that free are not counted.
-const ALLOCATORS: [&str; 3] = ["mi_malloc", "mi_zalloc", "mi_realloc"];
+const ALLOCATORS: [&str; 5] = ["mi_malloc", "mi_wmalloc", "mi_zalloc", "mi_wzalloc", "mi_realloc"];
 
 /// Under callgrind `"safe"` is not measured: what it writes depends on timers.
 const CASES: &str =
