@@ -49,9 +49,7 @@ impl DefaultFile {
 
     /// Makes this file the default of every `--config` of the command and its subcommands.
     pub(super) fn apply(&self, command: Command) -> Command {
-        // clap keeps defaults by static reference. A process parses one command line.
-        let path: &'static Path = Box::leak(self.path().into());
-        map_config_arguments(command, &|argument| argument.default_value(path.as_os_str()))
+        map_config_arguments(command, &|argument| argument.default_value(self.path().as_os_str().to_owned()))
     }
 
     /// Returns whether the command line uses the system-wide file although nothing names it.
