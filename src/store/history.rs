@@ -3,15 +3,15 @@
 //! MS-MQQB 3.1.5.8.1 looks a message up by its ordinal alone. Two senders may use the same ordinal, so the key here is
 //! source and ordinal together. Entries expire as with the timer in 3.1.2.8.
 //!
-//! Senders number their messages consecutively, so a row holds a *run* of ordinals, and a steady sender costs one row
+//! Senders number their messages consecutively, so a row holds a *run* of ordinals, and a steady source costs one row
 //! update per commit. A row expires as a whole. Therefore a run is closed after a minute, and a later duplicate is
-//! split out of its run.
+//! split out of its run. The bridge makes a source of each second of a sender, so most sources have a single run.
 //!
 //! The whole table is cached in memory; changed rows are written in the batch's transaction.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::mqqb::wire::{Guid, MessageId};
+use crate::mqqb::wire::MessageId;
 
 use super::schema::{HistoryKey, HistoryRow};
 
@@ -21,13 +21,13 @@ const RUN_LIFETIME: u64 = 60;
 /// In-memory copy of the `history` table: the ids of recently received messages.
 #[derive(Debug)]
 pub(super) struct DuplicateHistory {
-    runs: HashMap<Guid, BTreeMap<u32, OrdinalRun>>,
+    runs: BTreeMap<RunKey, OrdinalRun>,
     /// Runs ordered by last-seen time, then by creation order.
-    by_age: BTreeMap<(u64, u64), (Guid, u32)>,
+    by_age: BTreeMap<(u64, u64), RunKey>,
     /// Runs changed since the last commit.
-    changed: BTreeSet<(Guid, u32)>,
+    changed: BTreeSet<RunKey>,
     /// A run that is known to be in `changed`, which saves a lookup for most messages.
-    last_extended: Option<(Guid, u32)>,
+    last_extended: Option<RunKey>,
     /// Serial number for the next run.
     next_serial: u64,
     /// Seconds for which a message id is remembered.
@@ -37,7 +37,10 @@ pub(super) struct DuplicateHistory {
     swept: u64,
 }
 
-/// A range of consecutive ordinals from one source, keyed by its first ordinal.
+/// The source of a run and its first ordinal. The source is a number, because that compares faster than a GUID.
+type RunKey = (u128, u32);
+
+/// A range of consecutive ordinals from one source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct OrdinalRun {
     last: u32,
@@ -50,7 +53,7 @@ struct OrdinalRun {
 impl DuplicateHistory {
     pub(super) fn new(lifetime: u64, limit: usize) -> Self {
         Self {
-            runs: HashMap::new(),
+            runs: BTreeMap::new(),
             by_age: BTreeMap::new(),
             changed: BTreeSet::new(),
             last_extended: None,
@@ -63,36 +66,41 @@ impl DuplicateHistory {
 
     /// Loads one row from disk.
     pub(super) fn load(&mut self, key: &HistoryKey, row: &HistoryRow) {
-        let (source, first) = decode_key(key);
+        let key = decode_key(key);
         let (last, first_seen, last_seen) = decode_row(row);
-        self.begin(source, first, OrdinalRun { last, first_seen, last_seen, serial: 0 });
-        self.changed.remove(&(source, first));
+        self.begin(key, OrdinalRun { last, first_seen, last_seen, serial: 0 });
+        self.changed.remove(&key);
     }
 
     /// Returns whether the message was seen within the lifetime before `now`. If so, restarts its lifetime.
     pub(super) fn recall(&mut self, id: MessageId, now: u64) -> bool {
-        let Some(runs) = self.runs.get_mut(&id.source) else { return false };
-        let Some((first, run)) = runs.range_mut(..=id.ordinal).next_back() else { return false };
+        let Some((key @ (source, first), &mut run)) = self.run_up_to(id) else { return false };
         if run.last < id.ordinal || run.last_seen.saturating_add(self.lifetime) < now {
             return false;
         }
-        let (first, run) = (*first, *run);
         if run.is_young(now) {
             if run.last_seen < now {
-                self.touch(id.source, first, now);
+                self.touch(key, now);
             }
         } else {
             // Split the run, so that only this message's lifetime is extended.
-            self.forget(id.source, first);
+            self.remove(key);
             if first < id.ordinal {
-                self.begin(id.source, first, OrdinalRun { last: id.ordinal - 1, ..run });
+                self.begin(key, OrdinalRun { last: id.ordinal - 1, ..run });
             }
             if id.ordinal < run.last {
-                self.begin(id.source, id.ordinal + 1, run);
+                self.begin((source, id.ordinal + 1), run);
             }
             self.remember(id, now);
         }
         true
+    }
+
+    /// Returns the last run of the id's source that does not begin after it.
+    fn run_up_to(&mut self, id: MessageId) -> Option<(RunKey, &mut OrdinalRun)> {
+        let wanted = run_key(id);
+        let (key, run) = self.runs.range_mut(..=wanted).next_back()?;
+        (key.0 == wanted.0).then_some((*key, run))
     }
 
     /// Returns the number of rows.
@@ -115,31 +123,25 @@ impl DuplicateHistory {
     pub(super) fn remember(&mut self, id: MessageId, now: u64) {
         if !self.extend_run(id, now) {
             // The id may lie inside a run that has expired but is still in the table.
-            let before = self.runs.get(&id.source).and_then(|runs| runs.range(..=id.ordinal).next_back());
-            if let Some(first) = before.filter(|(_, run)| run.last >= id.ordinal).map(|(first, _)| *first) {
-                self.forget(id.source, first);
+            if let Some((key, _)) = self.run_up_to(id).filter(|(_, run)| run.last >= id.ordinal) {
+                self.remove(key);
             }
-            self.begin(
-                id.source,
-                id.ordinal,
-                OrdinalRun { last: id.ordinal, first_seen: now, last_seen: now, serial: 0 },
-            );
+            self.begin(run_key(id), OrdinalRun { last: id.ordinal, first_seen: now, last_seen: now, serial: 0 });
         }
         self.keep_to_limit();
     }
 
     /// Appends the id to the run that it continues, if there is one. This is the common case.
     fn extend_run(&mut self, id: MessageId, now: u64) -> bool {
-        let before = self.runs.get_mut(&id.source).and_then(|runs| runs.range_mut(..=id.ordinal).next_back());
-        let Some((&first, run)) = before else { return false };
+        let Some((key, run)) = self.run_up_to(id) else { return false };
         if run.last.checked_add(1) != Some(id.ordinal) || !run.is_young(now) {
             return false;
         }
         run.last = id.ordinal;
         if run.last_seen < now {
-            self.touch(id.source, first, now);
-        } else if self.last_extended.replace((id.source, first)) != Some((id.source, first)) {
-            self.changed.insert((id.source, first));
+            self.touch(key, now);
+        } else if self.last_extended.replace(key) != Some(key) {
+            self.changed.insert(key);
         }
         true
     }
@@ -166,10 +168,7 @@ impl DuplicateHistory {
 
     /// Returns the changed rows; `None` means delete.
     pub(super) fn changed(&self) -> impl Iterator<Item = (HistoryKey, Option<HistoryRow>)> {
-        self.changed.iter().map(|(source, first)| {
-            let run = self.runs.get(source).and_then(|runs| runs.get(first));
-            (encode_key(*source, *first), run.map(OrdinalRun::encode))
-        })
+        self.changed.iter().map(|key| (encode_key(*key), self.runs.get(key).map(OrdinalRun::encode)))
     }
 
     /// Marks all changes as committed.
@@ -179,41 +178,40 @@ impl DuplicateHistory {
     }
 
     /// Marks a run as changed and last seen at `now`.
-    fn touch(&mut self, source: Guid, first: u32, now: u64) {
-        let Some(run) = self.runs.get_mut(&source).and_then(|runs| runs.get_mut(&first)) else { return };
+    fn touch(&mut self, key: RunKey, now: u64) {
+        let Some(run) = self.runs.get_mut(&key) else { return };
         if run.last_seen < now {
             self.by_age.remove(&(run.last_seen, run.serial));
             run.last_seen = now;
-            self.by_age.insert((now, run.serial), (source, first));
+            self.by_age.insert((now, run.serial), key);
         }
-        self.changed.insert((source, first));
+        self.changed.insert(key);
     }
 
-    fn begin(&mut self, source: Guid, first: u32, run: OrdinalRun) {
+    fn begin(&mut self, key: RunKey, run: OrdinalRun) {
         let run = OrdinalRun { serial: self.next_serial, ..run };
         self.next_serial += 1;
-        self.by_age.insert((run.last_seen, run.serial), (source, first));
-        self.runs.entry(source).or_default().insert(first, run);
-        self.changed.insert((source, first));
+        self.by_age.insert((run.last_seen, run.serial), key);
+        self.runs.insert(key, run);
+        self.changed.insert(key);
     }
 
     fn forget_oldest(&mut self) {
-        if let Some((_, (source, first))) = self.by_age.pop_first() {
-            self.forget(source, first);
+        if let Some((_, key)) = self.by_age.pop_first() {
+            self.remove(key);
         }
     }
 
-    /// Removes the run that begins with this ordinal.
-    pub(super) fn forget(&mut self, source: Guid, first: u32) {
-        if let Some(runs) = self.runs.get_mut(&source) {
-            if let Some(run) = runs.remove(&first) {
-                self.by_age.remove(&(run.last_seen, run.serial));
-            }
-            if runs.is_empty() {
-                self.runs.remove(&source);
-            }
+    /// Removes the run that begins with this id.
+    pub(super) fn forget(&mut self, id: MessageId) {
+        self.remove(run_key(id));
+    }
+
+    fn remove(&mut self, key: RunKey) {
+        if let Some(run) = self.runs.remove(&key) {
+            self.by_age.remove(&(run.last_seen, run.serial));
         }
-        self.changed.insert((source, first));
+        self.changed.insert(key);
     }
 }
 
@@ -232,18 +230,20 @@ impl OrdinalRun {
     }
 }
 
-fn encode_key(source: Guid, first: u32) -> HistoryKey {
+fn run_key(id: MessageId) -> RunKey {
+    (u128::from_be_bytes(id.source.to_wire()), id.ordinal)
+}
+
+fn encode_key((source, first): RunKey) -> HistoryKey {
     let mut key = [0; size_of::<HistoryKey>()];
-    key[..16].copy_from_slice(&source.to_wire());
+    key[..16].copy_from_slice(&source.to_be_bytes());
     key[16..].copy_from_slice(&first.to_be_bytes());
     key
 }
 
-fn decode_key(key: &HistoryKey) -> (Guid, u32) {
-    let mut source = [0; 16];
-    source.copy_from_slice(&key[..16]);
-    let [.., a, b, c, d] = *key;
-    (Guid::from_wire(source), u32::from_be_bytes([a, b, c, d]))
+fn decode_key(key: &HistoryKey) -> RunKey {
+    let [source @ .., a, b, c, d] = *key;
+    (u128::from_be_bytes(source), u32::from_be_bytes([a, b, c, d]))
 }
 
 fn decode_row(row: &HistoryRow) -> (u32, u64, u64) {
@@ -259,6 +259,7 @@ fn decode_row(row: &HistoryRow) -> (u32, u64, u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mqqb::wire::Guid;
 
     const LIFETIME: u64 = 1800;
 
@@ -404,11 +405,8 @@ mod tests {
         for (key, row) in &table {
             loaded.load(key, row);
         }
-        let plain = |history: &DuplicateHistory| -> BTreeMap<(Guid, u32), (u32, u64, u64)> {
-            let runs = history.runs.iter().flat_map(|(source, runs)| {
-                runs.iter().map(|(first, run)| ((*source, *first), (run.last, run.first_seen, run.last_seen)))
-            });
-            runs.collect()
+        let plain = |history: &DuplicateHistory| -> BTreeMap<RunKey, (u32, u64, u64)> {
+            history.runs.iter().map(|(key, run)| (*key, (run.last, run.first_seen, run.last_seen))).collect()
         };
         assert!(!plain(&history).is_empty());
         assert_eq!(plain(&loaded), plain(&history));

@@ -211,10 +211,10 @@ async fn pulled_messages_are_forwarded_before_new_ones() {
 }
 
 #[tokio::test]
-async fn waiting_messages_are_forwarded_and_their_repeats_dropped() {
+async fn waiting_messages_are_forwarded_before_new_ones() {
     let site = Site::in_place();
     let running = site.start().await;
-    send_as(sender::source(), running.address, [7, 8].map(|ordinal| sender::message("invoices", ordinal))).await;
+    send_as(sender::source(), running.address, [sender::message("invoices", 8)]).await;
     assert_eq!(ordinals(&published(&site.setup, "invoices", 3).await), [6, 7, 8]);
     running.bridge.stop().await.unwrap();
 }

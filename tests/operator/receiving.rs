@@ -77,7 +77,8 @@ fn duplicates_and_out_of_order_messages_are_not_printed() {
         numbers
     });
     assert_eq!(acknowledged, [5, 5, 6, 7]);
-    deliver(receiver.address(), &[message("orders", 20), message("orders", 20), message("other", 20)]);
+    let repeated = message("orders", 20);
+    deliver(receiver.address(), &[repeated.clone(), repeated, message("other", 20)]);
     assert!(receiver.next_notice().contains("message_out_of_order"));
     let objects = receiver.interrupt().objects();
     assert_eq!(column(&objects, "body"), json!(["body 5", "body 6", "body 7", "body 20", "body 20"]));

@@ -227,7 +227,7 @@ impl WriterState {
                 let news = self.mark_safe(&shared.queues.by_id_or_empty(queue), &positions);
                 return Completions { removed: Some(done), ..news };
             }
-            Request::Forget { key } => self.history.forget(key.source, key.ordinal),
+            Request::Forget { key } => self.history.forget(key),
             request => shared.push(request),
         }
         Completions::default()

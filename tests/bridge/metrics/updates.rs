@@ -55,7 +55,8 @@ async fn received_and_forwarded_messages_are_counted_by_route_and_kind() {
     assert!(before.of("mqbridge_start_time_seconds") + 60.0 > f64::from(now()));
     // Withhold confirms until the store time of each message is recorded.
     setup.system.block("until all are stored");
-    send(bridge.address, &[express("orders", 1), express("orders", 2), message("orders", 3)]).await;
+    let third = message("orders", 3);
+    send(bridge.address, &[express("orders", 1), express("orders", 2), third.clone()]).await;
     served.wait_for(&[(r#"mqbridge_inflight_messages{route="in"}"#, 3.0)]).await;
     setup.system.unblock();
     let after = served
@@ -77,7 +78,7 @@ async fn received_and_forwarded_messages_are_counted_by_route_and_kind() {
     assert!(took > 0.0 && took < 60.0, "{took}");
     assert!(after.of("mqbridge_store_commits_total") > before.of("mqbridge_store_commits_total"));
     // A resent message is counted as a duplicate.
-    send(bridge.address, &[message("orders", 3)]).await;
+    send(bridge.address, &[third]).await;
     served.wait_for(&[("mqbridge_duplicates_total", 1.0)]).await;
 }
 

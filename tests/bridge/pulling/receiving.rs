@@ -167,10 +167,11 @@ async fn a_backlog_does_not_push_other_routes_out_of_the_duplicate_history() {
         let setup = setup_with(&machine("win01", "127.0.0.1", windows.mapper_port()), &routes);
         let store = Store::open(&setup.path().join("store.redb"), StoreOptions { history_rows: 200, ..OPTIONS });
         let running = setup.start_on(store.unwrap()).await;
-        send(&running, [to("sent", 1000)]).await;
+        let repeated = to("sent", 1000);
+        send(&running, [repeated.clone()]).await;
         push(&windows, 1..=400);
         drained(&windows, &setup, &running).await;
-        send(&running, [to("sent", 1000)]).await;
+        send(&running, [repeated]).await;
         assert_eq!(running.report().routes[1].duplicates, 1, "{acknowledge}");
     }
 }

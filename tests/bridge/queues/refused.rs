@@ -68,8 +68,9 @@ async fn a_resent_message_is_kept_once_and_its_sender_gets_the_negative_acknowle
     let setup = Setup::new("", &[orders("transactional = true", "")]);
     setup.know(&[&machine]);
     let running = setup.start().await;
+    let resent = asking(&machine, 1);
     for _ in 0..2 {
-        send(&running, [asking(&machine, 1)]).await;
+        send(&running, [resent.clone()]).await;
     }
     machine.wait_for(1).await;
     assert_eq!(classes(&machine), [MessageClass::NACK_NOT_TRANSACTIONAL_MSG]);

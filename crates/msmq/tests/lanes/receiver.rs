@@ -197,3 +197,24 @@ async fn senders_that_reconnect_cannot_fill_the_memory_of_a_program_that_does_no
     }
     panic!("the receiver has read 300 MiB");
 }
+
+#[tokio::test]
+async fn a_reused_number_with_another_sent_time_is_no_repeat() {
+    let mut receiver = receiver().await;
+    let mut session = session(&receiver).await;
+    let (first, mut after_a_reset) = (message(1), message(1));
+    after_a_reset.user.sent_time += 1;
+    let expected = [first.clone(), after_a_reset.clone(), message(2)];
+    queue(&mut session, &[first.clone(), after_a_reset.clone(), first, after_a_reset, message(2)]);
+    let receive = async {
+        for expected in expected {
+            let delivery = receiver.receive().await;
+            assert_eq!(delivery.message().user, expected.user);
+            delivery.acknowledge().await;
+        }
+    };
+    tokio::select! {
+        () = receive => {}
+        () = async { while session.acknowledged().await.is_ok() {} } => panic!("the session has ended"),
+    }
+}

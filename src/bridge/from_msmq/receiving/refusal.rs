@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::duplicate_key::key_within;
 use super::ingress::{CheckedMessage, Ingress};
 use super::log_events::MessageLogFields;
 use super::refusal_report::{Keeping, RefusalReport};
@@ -233,7 +234,6 @@ impl Ingress {
 /// that a forged, refused message cannot turn the real one into a duplicate. Nothing about the sender is verified, so
 /// the key includes its address.
 fn duplicate_key(message: &UserMessage, sender: IpAddr) -> MessageId {
-    let MessageId { source, ordinal } = message.id();
     let destination = message.destination().map_or_default(|name| name.to_string().to_lowercase());
-    MessageId { source: Guid::derived(source, &format!("refused {destination} {}", sender.to_canonical())), ordinal }
+    key_within(Guid::derived(message.id().source, &format!("refused {destination} {}", sender.to_canonical())), message)
 }

@@ -12,7 +12,7 @@ use super::selection::{Purpose, Selection};
 use super::{QueueAdmin, QueueError, Selector, decode};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
-use crate::mqqb::wire::{MessageClass, MessageId};
+use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
 use crate::store::{Enqueued, NewMessage, Position, RoutedMessage, SetAside, StoredMessage, Stream};
 
 /// An exported message, with all the metadata that the store has for it.
@@ -107,7 +107,7 @@ impl QueueAdmin {
         while known.has_room() && messages.read()?.is_some() {
             while let Some(message) = messages.pop(&queue)? {
                 if let Some(packet) = decode(&message.stored) {
-                    known.note(packet.message().id());
+                    known.note(packet.message());
                 }
             }
         }
@@ -151,9 +151,9 @@ impl Export {
     }
 }
 
-/// A bounded set of the ids of messages that are already in the queue.
+/// A bounded set of the ids and sent times of messages that are already in the queue.
 #[derive(Default)]
-struct KnownIds(HashSet<MessageId>);
+struct KnownIds(HashSet<(MessageId, u32)>);
 
 impl KnownIds {
     const MOST: usize = 1_000_000;
@@ -162,8 +162,9 @@ impl KnownIds {
         self.0.len() < Self::MOST
     }
 
-    /// Records an id and returns whether it is new.
-    fn note(&mut self, id: MessageId) -> bool {
+    /// Records a message and returns whether it is new.
+    fn note(&mut self, message: &UserMessage) -> bool {
+        let id = (message.id(), message.user.sent_time);
         if self.has_room() { self.0.insert(id) } else { !self.0.contains(&id) }
     }
 }
@@ -216,7 +217,7 @@ impl Import {
             let size = record.frame.len() as u64;
             match self.fitting(&mut record, route.as_deref()).await {
                 Ok(packet) => {
-                    let is_new = packet.as_ref().is_none_or(|packet| self.known.note(packet.message().id()));
+                    let is_new = packet.as_ref().is_none_or(|packet| self.known.note(packet.message()));
                     let Record { priority, received_at, marks, reason, frame } = record;
                     let reason = self.reason(reason, &frame, packet.as_ref());
                     let message = NewMessage {

@@ -14,7 +14,8 @@ const REMEMBERED: NonZeroUsize = NonZeroUsize::MIN.saturating_add(u16::MAX as us
 /// The message ids and transactional sequences that the program has acknowledged.
 #[derive(Debug)]
 pub(super) struct DuplicateHistory {
-    ids: LruCache<(Guid, u32), ()>,
+    /// Stream, number and sent time. A sender that was restored uses its numbers again for other messages.
+    ids: LruCache<(Guid, u32, u32), ()>,
     sequences: LruCache<Guid, IncomingSequence>,
     /// The sessions that have carried a message of each sequence.
     sessions: LruCache<(SocketAddr, Guid), ()>,
@@ -32,7 +33,7 @@ impl DuplicateHistory {
     pub(super) fn check(&mut self, message: &UserMessage, session: SocketAddr) -> OrderCheck {
         let stream = stream_of(message);
         let Some(place) = message.transaction().map(SequencePosition::of) else {
-            let is_repeat = self.ids.get(&(stream, message.id().ordinal)).is_some();
+            let is_repeat = self.ids.get(&(stream, message.id().ordinal, message.user.sent_time)).is_some();
             return if is_repeat { OrderCheck::Past } else { OrderCheck::Now };
         };
         // An unknown sequence starts anywhere: an earlier run may have received its first messages. The start is kept,
@@ -51,7 +52,7 @@ impl DuplicateHistory {
         if let Some(header) = message.transaction() {
             self.sequences.put(stream, IncomingSequence::after(SequencePosition::of(header)));
         } else {
-            self.ids.put((stream, message.id().ordinal), ());
+            self.ids.put((stream, message.id().ordinal, message.user.sent_time), ());
         }
     }
 
