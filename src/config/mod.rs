@@ -93,8 +93,8 @@ pub use return_route::{
     AckWanted, AmqpSource, Delivery, Destination, MsmqTarget, Protection, ReturnRoute, check_sendable,
 };
 pub use route::{
-    Accepts, Acknowledge, AmqpTarget, Authenticate, ExtensionPolicy, FailureDestination, MsmqSource, OnQuota, Privacy,
-    Reseal, ResealForm, Route, SecurityMode, Unroutable,
+    Accepts, Acknowledge, AmqpTarget, Authenticate, Expiry, ExtensionPolicy, FailureDestination, MsmqSource, OnQuota,
+    Privacy, Reseal, ResealForm, Route, SecurityMode, Unroutable,
 };
 pub(crate) use routing_key::BODY_CLASS;
 pub use routing_key::{BadRoutingKey, Placeholder, RoutingKeyTemplate};

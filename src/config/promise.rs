@@ -5,7 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::{
-    Accepts, Acknowledge, Delivery, Destination, ReturnOptions, ReturnRoute, Route, RouteOptions, Settings,
+    Accepts, Acknowledge, Delivery, Destination, Expiry, ReturnOptions, ReturnRoute, Route, RouteOptions, Settings,
     UnroutablePolicy,
 };
 use crate::mqqb::wire::FormatName;
@@ -56,6 +56,9 @@ enum Risk {
     Discarded,
     BrokerDiscards,
     BrokerExpiry,
+    /// The part of [`Self::BrokerExpiry`] that the sender has accepted.
+    #[serde(rename = "broker-expiry")]
+    UnreportedExpiry,
     Republished,
     DeliveryLimit,
     DelayedRetry,
@@ -104,6 +107,9 @@ impl Risk {
             Self::Discarded => "the route's settings discard it",
             Self::BrokerDiscards => "a limit of the broker's queue discards it",
             Self::BrokerExpiry => "its time limit ends in a queue of the broker that keeps no dead letters",
+            Self::UnreportedExpiry => {
+                "its time limit ends in a queue of the broker, and its sender asks for no dead letter or receipt"
+            }
             Self::Republished => "a publisher or a shovel publishes it again, even with the same message-id",
             Self::DeliveryLimit => "it goes back to the broker's queue until it reaches a delivery limit",
             Self::DelayedRetry => "the queue delays returned messages",
@@ -121,17 +127,19 @@ fn selected<T: Copy>(choices: &[(T, bool)]) -> Vec<T> {
 }
 
 impl Route {
-    /// Returns whether the route keeps the order of some messages even if the broker rejects one.
-    pub(crate) fn is_ordered(&self, options: &RouteOptions) -> bool {
-        self.to.strict_order || options.transactional_order && self.from.accepts != Accepts::NonTransactional
+    /// Returns whether some messages of these kinds keep their order even if the broker rejects one.
+    pub(crate) fn is_ordered(&self, options: &RouteOptions, kinds: Accepts) -> bool {
+        self.to.strict_order || options.transactional_order && kinds != Accepts::NonTransactional
     }
 
     pub(crate) fn promise(&self, options: &RouteOptions, broker: BrokerFacts) -> Promise {
-        let (uses_disk, is_ordered) = (self.from.acknowledge != Acknowledge::Confirmed, self.is_ordered(options));
+        let uses_disk = self.from.acknowledge != Acknowledge::Confirmed;
+        let is_ordered = self.is_ordered(options, self.from.accepts);
         let (is_transactional, may_reject) = (self.from.accepts == Accepts::Transactional, !broker.never_rejects);
         let is_partly_ordered = is_ordered && !is_transactional && !self.to.strict_order;
+        let may_reorder = may_reject && (!is_ordered || is_partly_ordered);
         let stronger = [
-            ("With to.strict_order = true, a rejection would not change the order.", may_reject && !is_ordered),
+            ("With to.strict_order = true, a rejection would not change the order.", may_reorder),
             (USE_CONFIRMED, uses_disk),
         ];
         Promise {
@@ -141,7 +149,8 @@ impl Route {
                 (Risk::Express, !is_transactional),
                 (Risk::Discarded, self.unroutable_policy(options) == UnroutablePolicy::Drop),
                 (Risk::BrokerDiscards, !broker.never_discards),
-                (Risk::BrokerExpiry, !broker.keeps_expired && !self.from.ignore_expiry),
+                (Risk::BrokerExpiry, !broker.keeps_expired && self.from.expiry == Expiry::Enforced),
+                (Risk::UnreportedExpiry, !broker.keeps_expired && self.from.expiry == Expiry::Guarded),
             ]),
             loss_of_kept: selected(&[(Risk::DiskLost, true), (Risk::BrokerDiscards, !broker.never_loses_kept)]),
             duplicates: selected(&[

@@ -93,6 +93,9 @@ pub struct MsmqSource {
     pub guid: Option<Guid>,
     /// Whether the queue accepts transactional messages, non-transactional ones or both.
     pub accepts: Accepts,
+    /// The kind of queue that senders are told of, by the directory or a framework's address. Without the key, it is
+    /// not transactional, like a new queue on Windows.
+    pub announced: Accepts,
     /// When a message is acknowledged to its sender.
     pub acknowledge: Acknowledge,
     /// Whether messages must be signed.
@@ -116,8 +119,8 @@ pub struct MsmqSource {
     pub quota: u64,
     /// What happens when the quota is reached.
     pub on_quota: OnQuota,
-    /// Whether expired messages are delivered.
-    pub ignore_expiry: bool,
+    /// What becomes of time limits.
+    pub expiry: Expiry,
     /// Quota in bytes of the journal of forwarded messages; `None` for no journal.
     pub journal: Option<u64>,
 }
@@ -145,6 +148,18 @@ pub enum Accepts {
     Transactional,
     /// Both kinds, which no Windows queue accepts.
     Both,
+}
+
+/// `from.ignore_expiry`: where the time limit of a message is enforced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// Without the key: on the bridge, and in the broker unless that could discard a message whose sender asks what
+    /// became of it.
+    Guarded,
+    /// `false`: on the bridge and in the broker.
+    Enforced,
+    /// `true`: nowhere.
+    Ignored,
 }
 
 /// `from.acknowledge`: when a message is acknowledged to its sender.
@@ -231,6 +246,9 @@ pub struct AmqpTarget {
 /// `to.extension_policy`: what happens to a message whose extension is too large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExtensionPolicy {
+    /// Without the key: the message goes where `on_failure.refused` says, unless `to.unpack` has published all headers
+    /// of the extension.
+    Refuse,
     /// The message is published without the extension, with a header that gives its size.
     Omit,
     /// The message becomes a dead letter.
@@ -378,11 +396,11 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         }
         draft.private_id = read_private_id(&from, draft.queue.as_ref());
         draft.guid = read_guid(&from, draft.queue.as_ref());
-        let (mut pull, states_kind) = (draft.pull_source().cloned(), from.has("transactional"));
+        let mut pull = draft.pull_source().cloned();
         let key_forms = read_key_forms(&from);
         let from = read_from_msmq(&from, &draft, surroundings, shared);
         if let (Some(pull), Some(from)) = (&mut pull, &from) {
-            let is_known = states_kind && from.accepts != Accepts::Both;
+            let is_known = from.accepts != Accepts::Both;
             pull.is_transactional = is_known.then_some(from.accepts == Accepts::Transactional);
         }
         let properties = AmqpProperties::read(&to);
@@ -530,10 +548,8 @@ fn read_from_msmq(
     surroundings: RouteContext<'_>,
     shared: Shared,
 ) -> Option<MsmqSource> {
-    let accepts = from.choice(
-        "transactional",
-        &[("true", Accepts::Transactional), ("false", Accepts::NonTransactional), ("both", Accepts::Both)],
-    );
+    let kinds = [("true", Accepts::Transactional), ("false", Accepts::NonTransactional), ("both", Accepts::Both)];
+    let accepts = from.choice("transactional", &kinds).map(|accepts| accepts.value);
     let acknowledge = from.choice(
         "acknowledge",
         &[("stored", Acknowledge::Stored), ("safe", Acknowledge::Safe), ("confirmed", Acknowledge::Confirmed)],
@@ -575,7 +591,11 @@ fn read_from_msmq(
     );
     let quota = from.size("quota", 1 << 20..=1 << 50).map_or(1 << 30, |size| size.value);
     let on_quota = from.choice("on_quota", &[("hold", OnQuota::Hold), ("refuse", OnQuota::Refuse)]);
-    let ignore_expiry = from.flag("ignore_expiry").is_some_and(|flag| flag.value);
+    let expiry = match from.flag("ignore_expiry").map(|flag| flag.value) {
+        None => Expiry::Guarded,
+        Some(false) => Expiry::Enforced,
+        Some(true) => Expiry::Ignored,
+    };
     let journal = read_journal(from);
     if journal.is_some() && acknowledge == Acknowledge::Confirmed {
         let text = "acknowledge = \"confirmed\" keeps no messages on this disk; remove the journal and publish to \
@@ -594,7 +614,8 @@ fn read_from_msmq(
         queue: draft.queue.as_ref().map(|queue| &queue.value).or(pulled)?.clone(),
         private_id: draft.private_id.as_ref().map(|id| id.value),
         guid: draft.guid.as_ref().map(|guid| guid.value),
-        accepts: accepts.map_or(Accepts::NonTransactional, |accepts| accepts.value),
+        accepts: accepts.unwrap_or(Accepts::Both),
+        announced: accepts.unwrap_or(Accepts::NonTransactional),
         acknowledge,
         authenticate: authenticate.map_or(Authenticate::Optional, |authenticate| authenticate.value),
         privacy: privacy.map_or(Privacy::Optional, |privacy| privacy.value),
@@ -609,7 +630,7 @@ fn read_from_msmq(
         ),
         quota,
         on_quota: on_quota.map_or(OnQuota::Hold, |on_quota| on_quota.value),
-        ignore_expiry,
+        expiry,
         journal,
     })
 }
@@ -658,7 +679,7 @@ fn read_to_amqp(
         max_in_flight: max_in_flight.and_then(|number| u16::try_from(number.value).ok()).unwrap_or(512),
         strict_order,
         extension_limit,
-        extension_policy: extension_policy.map_or(ExtensionPolicy::Omit, |policy| policy.value),
+        extension_policy: extension_policy.map_or(ExtensionPolicy::Refuse, |policy| policy.value),
         unpack: unpack.map(|unpack| unpack.value),
     })
 }

@@ -12,7 +12,7 @@ use super::promise::BrokerFacts;
 use super::resolved::UnroutablePolicy;
 use super::return_route::{Delivery, Destination, Protection, ReturnRoute};
 use super::route::{
-    Accepts, Authenticate, ExtensionPolicy, FailureDestination, OnQuota, Privacy, Reseal, ResealForm, Route,
+    Accepts, Authenticate, Expiry, ExtensionPolicy, FailureDestination, OnQuota, Privacy, Reseal, ResealForm, Route,
     SecurityMode,
 };
 use super::senders::Senders;
@@ -256,7 +256,8 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
     let refused = place(refused);
     let extension = match to.extension_policy {
         ExtensionPolicy::Omit => "are left out",
-        ExtensionPolicy::DeadLetter => "fail",
+        ExtensionPolicy::Refuse if to.unpack.is_some() => "fail unless all their headers are unpacked",
+        ExtensionPolicy::Refuse | ExtensionPolicy::DeadLetter => "fail",
     };
     writeln!(
         f,
@@ -283,7 +284,7 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
     if let Some(quota) = from.journal {
         writeln!(f, "  keeps copies in its journal, at most {}", Size(quota))?;
     }
-    if from.ignore_expiry {
+    if from.expiry == Expiry::Ignored {
         writeln!(f, "  delivers expired messages")?;
     }
     if !required {

@@ -86,8 +86,8 @@ pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, NewDelivery, P
 pub use self::health::{StoreCondition, VolumeSpace};
 pub use self::latest::LatestMessages;
 pub use self::liveness::WriterLiveness;
+pub(crate) use self::notes::notes_in;
 pub use self::notes::{Note, NoteCategory, NoteEntry};
-pub(crate) use self::notes::{RouteNote, notes_in};
 pub use self::reader::Reader;
 pub(crate) use self::reader::RoutedMessage;
 pub use self::registry::queues_in;

@@ -34,23 +34,6 @@ impl NoteCategory {
     }
 }
 
-/// What the bridge remembers about the queue of a route from MSMQ.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum RouteNote {
-    AccessLists,
-    ExpiryAlert,
-}
-
-impl RouteNote {
-    fn key(self, queue: &str) -> Vec<u8> {
-        let prefix = match self {
-            Self::AccessLists => b"a",
-            Self::ExpiryAlert => b"e",
-        };
-        [prefix, queue.as_bytes()].concat()
-    }
-}
-
 /// A key-value record to write, or to delete if it has no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
@@ -120,17 +103,17 @@ impl Store {
         Ok(notes.into_iter().filter_map(|(key, _)| key.try_into().ok()).collect())
     }
 
-    pub(crate) fn note_route(
+    /// Records the access lists of a route's queue.
+    pub(crate) fn note_access_lists(
         &self,
-        subject: RouteNote,
         queue: &str,
         value: Vec<u8>,
     ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
-        self.note(vec![Note { key: subject.key(queue), value: Some(value) }])
+        self.note(vec![Note { key: access_lists_key(queue), value: Some(value) }])
     }
 
-    pub(crate) fn route_note(&self, subject: RouteNote, queue: &str) -> Result<Option<Vec<u8>>, StoreError> {
-        self.read_note(&subject.key(queue))
+    pub(crate) fn access_lists_of(&self, queue: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        self.read_note(&access_lists_key(queue))
     }
 
     /// Records that a message with this time of receipt is about to be imported.
@@ -156,6 +139,10 @@ impl Store {
     pub fn notes(&self, subject: NoteCategory) -> Result<Vec<NoteEntry>, StoreError> {
         self.writer.shared.read(|transaction| read(transaction, subject.prefix()))
     }
+}
+
+fn access_lists_key(queue: &str) -> Vec<u8> {
+    [b"a", queue.as_bytes()].concat()
 }
 
 fn history_key(source: &str) -> Vec<u8> {

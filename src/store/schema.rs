@@ -63,7 +63,7 @@
 //!            1   …    its name in lower case          8   …    those lists as text
 //!
 //!            0   u8   'e', a route's queue         -> the destination for which it has warned of expiry
-//!            1   …    as for 'a'
+//!            1   …    as for 'a'                      (no longer written or read)
 //!
 //!            0   u8   'i'                          -> u64 the latest time of receipt of an imported message
 //!

@@ -108,7 +108,6 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
         "if the addresses belong to two machines, one is a clone; stop the programs that send from the clone, and ask \
          its administrator to give Message Queuing a new QMId once its queues are empty"),
     ("expiry_check_failed", Loss::Nothing, CHECK_DISK),
-    ("expiry_unprotected", Loss::Possible, IN_SENTENCE),
     ("final_ack_not_sent", Loss::Nothing,
         "make the sending machine reachable for the bridge on TCP port 1801, or fix the error that the field \
          \"reason\" gives"),

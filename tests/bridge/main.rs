@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
 mod controlled;
+mod defaults;
 mod encryption;
 #[path = "../harness/mod.rs"]
 mod harness;

@@ -74,7 +74,7 @@ struct RefusalCase {
 fn each_refusal_is_one_warning_with_class_and_reason_and_is_kept() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("refusals");
-    let orders = route("orders", &exchange, "orders", "", "");
+    let orders = route("orders", &exchange, "orders", "transactional = false", "");
     let setup = Setup::with_broker(&uri, "max_message = \"64 KiB\"", &[("orders", &orders)]);
     let refusals = refusals();
     let bridge = setup.spawn();

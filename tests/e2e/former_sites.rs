@@ -1,9 +1,9 @@
 //! Sites that worked with version 0.5.0. Those that need a domain are in the target `domain`.
 
-use mqbridge::mqqb::wire::{UserHeader, UserMessage};
+use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::SignatureVersion;
 
-use crate::harness::broker::{Publisher, QueueConsumer};
+use crate::harness::broker::QueueConsumer;
 use crate::harness::process::{mqbridge, route};
 use crate::harness::sender::{deliver, message, runtime};
 use crate::harness::setup::{Builder, Setup};
@@ -42,28 +42,6 @@ fn verified_messages_are_replayed_after_their_sender_has_renewed_its_certificate
     let replayed = run(&setup, &["queue", "replay", "failed"]);
     assert!(replayed.starts_with("3 messages"), "{replayed}");
     assert!(runtime.block_on(consumer.receive(3)).iter().all(|it| it.flag("msmq-authenticated") == Some(true)));
-}
-
-#[test]
-fn a_route_that_cannot_see_the_dead_letter_exchange_alerts_once_and_not_at_each_start() {
-    let host = VirtualHost::new();
-    let runtime = runtime();
-    let client = runtime.block_on(Publisher::connect(&host.uri()));
-    let setup = Builder::with_broker(&host.uri()).build();
-    // Another destination is another risk.
-    for (ordinal, (queue, alerts)) in (1..).zip([("a", 1), ("a", 0), ("b", 1), ("b", 0)]) {
-        runtime.block_on(client.declare(queue, Some("dead")));
-        setup.write("routes/orders.toml", route("orders", "", queue, "", ""));
-        let mut bridge = setup.spawn();
-        let mut order = message("orders", ordinal);
-        order.user.time_to_be_received = 3600;
-        order.user.flags |= UserHeader::NEGATIVE_SOURCE_JOURNAL;
-        deliver(bridge.address, &[order]);
-        runtime.block_on(client.take(queue, 1));
-        bridge.signal("TERM");
-        assert!(bridge.wait().success());
-        assert_eq!(bridge.count("message_at_risk"), alerts, "start {ordinal}");
-    }
 }
 
 #[test]

@@ -104,7 +104,7 @@ fn extension_headers_are_unpacked_and_invalid_ones_do_not_block_a_message() {
     let to = |unpack: &str| format!("unpack = \"{unpack}\"");
     let sealed = format!("{}[security]\nmode = \"transparent\"\n", route("sealed", "", &queue, "", &to("auto")));
     let routes = [
-        ("nsb", route("nsb", "", &queue, "", &to("nservicebus"))),
+        ("nsb", route("nsb", "", &queue, "", "unpack = 'nservicebus'\nextension_policy = 'omit'")),
         ("rebus", route("rebus", "", &queue, "", &to("rebus"))),
         ("auto", route("auto", "", &queue, "", &to("auto"))),
         ("sealed", sealed),

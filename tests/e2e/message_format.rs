@@ -216,7 +216,7 @@ fn a_transparent_route_forwards_everything_unchanged() {
 fn an_oversized_extension_is_omitted_or_set_aside_as_configured() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("extensions");
-    let omit = route("omit", &exchange, "omit", "", "extension_limit = \"1 KiB\"");
+    let omit = route("omit", &exchange, "omit", "", "extension_limit = \"1 KiB\"\nextension_policy = \"omit\"");
     let strict =
         route("strict", &exchange, "strict", "", "extension_limit = \"1 KiB\"\nextension_policy = \"dead-letter\"");
     let setup = Setup::with_broker(&uri, "", &[("omit", &omit), ("strict", &strict)]);

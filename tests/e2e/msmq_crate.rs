@@ -66,7 +66,7 @@ fn the_examples_of_a_copy_send_to_the_bridge_and_receive_from_it() {
     let exchange = unique("orders");
     let queue = unique("answers");
     let routes = [
-        ("notes", &*route("notes", &exchange, "x", "", "body = 'text'")),
+        ("notes", &*route("notes", &exchange, "x", "transactional = false", "body = 'text'")),
         ("orders", &route("orders", &exchange, "x", "transactional = true", "body = 'text'")),
         ("answers", &return_route(&queue, r"DIRECT=OS:linux01\private$\answers", "", "delivery = 'transactional'")),
     ];

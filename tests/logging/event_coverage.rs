@@ -33,7 +33,6 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("message_lost", "tests/logging/losses.rs"),
     ("message_at_risk", "tests/logging/losses.rs"),
     ("copy_lost", "tests/logging/losses.rs"),
-    ("expiry_unprotected", "tests/e2e/management/promise_words.rs"),
     ("crash_detected", "tests/e2e/drill/own_faults.rs"),
     ("management_incomplete", "tests/bridge/management.rs"),
     ("order_limits_rate", "tests/bridge/management.rs"),

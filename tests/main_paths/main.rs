@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
 mod crash_recovery;
+mod deadlines;
 mod expiry;
 #[path = "../harness/mod.rs"]
 mod harness;

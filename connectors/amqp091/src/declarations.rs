@@ -36,11 +36,20 @@ pub(crate) struct Declarations {
     creating: tokio::sync::Mutex<()>,
 }
 
+/// What a route is about to do with its queues.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Usage {
+    Publishing,
+    Reading,
+}
+
 struct Topology {
     queues: Vec<QueueDeclaration>,
     problem: Mutex<Option<DeclareFailure>>,
     /// Set when a message was unroutable, so that the next outlet counts as a repair.
     needs_repair: AtomicBool,
+    /// Whether the first queue is bound, and has the dead letters of its declaration.
+    keeps_expired: AtomicBool,
     reporter: Arc<Reporter>,
 }
 
@@ -62,12 +71,22 @@ impl Declarations {
 
     pub(crate) fn set(&self, route: &str, queues: Vec<QueueDeclaration>) {
         let reporter = Arc::clone(&self.settings.reporter);
-        let topology = Topology { queues, problem: Mutex::default(), needs_repair: AtomicBool::default(), reporter };
+        let topology = Topology {
+            queues,
+            problem: Mutex::default(),
+            needs_repair: AtomicBool::default(),
+            keeps_expired: AtomicBool::default(),
+            reporter,
+        };
         lock(&self.routes).insert(route.to_owned(), Arc::new(topology));
     }
 
     pub(crate) fn forget(&self, route: &str) {
         lock(&self.routes).remove(route);
+    }
+
+    pub(crate) fn keeps_expired(&self, route: &str) -> bool {
+        self.of(route).is_some_and(|topology| topology.keeps_expired.load(Ordering::Relaxed))
     }
 
     /// Returns the declaration error that blocks the route, if any.
@@ -78,10 +97,10 @@ impl Declarations {
     }
 
     /// Creates the route's missing exchanges, queues and bindings on the node that `link` is connected to.
-    pub(crate) async fn declare(&self, route: &str, link: &BrokerConnection) -> Result<(), OpenError> {
+    pub(crate) async fn declare(&self, route: &str, link: &BrokerConnection, usage: Usage) -> Result<(), OpenError> {
         let Some(topology) = self.of(route) else { return Ok(()) };
         let _turn = self.turns.acquire().await;
-        let outcome = self.attempt(route, &topology.queues, link).await;
+        let outcome = self.attempt(route, &topology, link, usage).await;
         if link.lost.borrow().is_some() {
             // The connector reports this itself.
             return Err(OpenError::Other(CONNECTION_LOST.to_owned()));
@@ -104,8 +123,9 @@ impl Declarations {
     async fn attempt(
         &self,
         route: &str,
-        queues: &[QueueDeclaration],
+        topology: &Topology,
         link: &BrokerConnection,
+        usage: Usage,
     ) -> Result<Option<DeclareError>, DeclareError> {
         let own =
             BrokerConnection::open_beside(&link.peer, &self.settings, CONNECT_TIMEOUT).await.map_err(|fault| {
@@ -115,8 +135,12 @@ impl Declarations {
         let mut declarer = Declarer::new(&own.connection, route, &self.creating);
         let all = async {
             let mut first_refusal = None;
-            for queue in queues {
+            for (index, queue) in topology.queues.iter().enumerate() {
                 let refusal = declarer.declare(queue).await?;
+                if index == 0 && usage == Usage::Publishing {
+                    let keeps_expired = refusal.is_none() && declarer.has_dead_letters(queue).await?;
+                    topology.keeps_expired.store(keeps_expired, Ordering::Relaxed);
+                }
                 first_refusal = first_refusal.or(refusal);
             }
             Ok(first_refusal)

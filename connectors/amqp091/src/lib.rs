@@ -78,7 +78,7 @@ pub use error::ConfigError;
 
 use crate::closing_inlets::ClosingInlets;
 use crate::connection::BrokerConnection;
-use crate::declarations::Declarations;
+use crate::declarations::{Declarations, Usage};
 use crate::direct_reply::DirectReplies;
 use crate::on_demand::OnDemandOutlet;
 use crate::outlet::OutletOpener;
@@ -225,6 +225,10 @@ impl Connector for Amqp091Connector {
         true
     }
 
+    fn keeps_expired(&self, route: &str) -> bool {
+        self.declarations.keeps_expired(route)
+    }
+
     fn held_up(&self, route: &str) -> Option<String> {
         let for_channel = self.publishing.held_up(route).or_else(|| self.consuming.held_up(route));
         for_channel.or_else(|| self.declarations.held_up(route))
@@ -249,7 +253,7 @@ impl Connector for Amqp091Connector {
                 on_demand(Some(open().await))
             } else {
                 let declare = |link: Arc<BrokerConnection>, _| async move {
-                    Box::pin(self.declarations.declare(route, &link)).await
+                    Box::pin(self.declarations.declare(route, &link, Usage::Publishing)).await
                 };
                 self.publishing.visit(route, declare).await;
                 on_demand(None)
@@ -266,7 +270,7 @@ impl Connector for Amqp091Connector {
             self.departures.finish(&options.address).await;
             let options = &options;
             let open = |link: Arc<BrokerConnection>, _| async move {
-                self.declarations.declare(&options.route, &link).await?;
+                self.declarations.declare(&options.route, &link, Usage::Reading).await?;
                 let (routes, reporter) = (Arc::clone(&lane.routes), Arc::clone(&lane.settings.reporter));
                 let inlet = inlet::inlet(link, options.clone(), routes, reporter, Arc::clone(&self.departures));
                 opening::cancel_safe(inlet.boxed(), &options.address, &self.departures).await

@@ -15,7 +15,7 @@ use crate::channels::ChannelPermit;
 use crate::confirm::ConfirmFuture;
 use crate::connection::BrokerConnection;
 use crate::cork::WriteCork;
-use crate::declarations::Declarations;
+use crate::declarations::{Declarations, Usage};
 use crate::direct_reply::{DirectReplies, is_direct_reply};
 use crate::encode::Publish;
 use crate::error::{CONNECTION_LOST, OpenError};
@@ -43,7 +43,7 @@ impl OutletOpener {
     pub(crate) async fn open(&self, route: &str, declarations: Option<&Declarations>) -> Box<dyn ChannelOutlet> {
         let open = |link: Arc<BrokerConnection>, permit| async move {
             if let Some(declarations) = declarations {
-                declarations.declare(route, &link).await?;
+                declarations.declare(route, &link, Usage::Publishing).await?;
             }
             self.open_on(&link, route, permit).await
         };

@@ -10,7 +10,7 @@ use connector_api::{Fault, FaultKind, InletError, StreamReader};
 use futures_util::future::join_all;
 
 use crate::connection::BrokerConnection;
-use crate::declarations::Declarations;
+use crate::declarations::{Declarations, Usage};
 use crate::error::lacks_replica;
 use crate::pool::ConnectionPool;
 use crate::reported;
@@ -45,7 +45,7 @@ impl ReadingPools {
         declarations: &Declarations,
     ) -> Result<Box<dyn StreamReader>, InletError> {
         let open = |link: Arc<BrokerConnection>, _| async move {
-            declarations.declare(route, &link).await?;
+            declarations.declare(route, &link, Usage::Reading).await?;
             Ok((link.peer.clone(), stream::open(link, &self.settings.reporter, route, name, start).await?))
         };
         let count = self.settings.broker.uris.current().uris.len();

@@ -1,5 +1,5 @@
-//! Creates the exchanges, queues and bindings that are missing. An exchange or queue that exists is never declared actively, so
-//! its type and arguments do not matter, and neither does the permission to configure it.
+//! Creates the exchanges, queues and bindings that are missing. An exchange or queue that exists is used as it is, so its
+//! type and arguments do not matter, and neither does the permission to configure it.
 
 use connector_api::{BrokerEntity, Fault, FaultKind, QueueDeclaration};
 use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions};
@@ -67,23 +67,10 @@ impl<'a> Declarer<'a> {
         let turn = if is_missing { Some(creating.lock().await) } else { None };
         // Another route may have created it meanwhile.
         if is_missing && self.is_missing(&place).await? {
-            let mut arguments = FieldTable::default();
             if let Some(dead_letters) = &queue.dead_letters {
                 self.declare_dead_letters(dead_letters).await?;
-                arguments.insert("x-dead-letter-exchange".into(), text(dead_letters));
-                // The default strategy loses dead letters when a node fails. This one requires `reject-publish`.
-                arguments.insert("x-dead-letter-strategy".into(), text("at-least-once"));
-                arguments.insert("x-overflow".into(), text("reject-publish"));
             }
-            if queue.single_active_consumer {
-                arguments.insert("x-single-active-consumer".into(), AMQPValue::Boolean(true));
-                // RabbitMQ 4.3 would wait a minute for the consumer of a dead node. Older versions ignore this.
-                arguments.insert("x-consumer-disconnected-timeout".into(), AMQPValue::LongInt(1000));
-            }
-            match queue.stream_bytes {
-                Some(bytes) => self.create(&queue.name, stream_arguments(bytes)).await?,
-                None => self.create_queue(&queue.name, arguments).await?,
-            }
+            self.create(queue).await?;
         }
         drop(turn);
         let Some((exchange, key)) = &queue.binding else { return Ok(None) };
@@ -94,9 +81,30 @@ impl<'a> Declarer<'a> {
         }
     }
 
+    /// Returns whether a queue that has just been declared has the dead letters of its declaration. AMQP does not show a
+    /// queue's arguments, but the broker accepts a second declaration only if they are the same.
+    pub(crate) async fn has_dead_letters(&mut self, queue: &QueueDeclaration) -> Result<bool, DeclareError> {
+        let Some(name) = &queue.dead_letters else { return Ok(false) };
+        for place in [BrokerEntity::Exchange(name.clone()), BrokerEntity::Queue(name.clone())] {
+            if self.is_missing(&place).await? {
+                return Ok(false);
+            }
+        }
+        let channel = self.channel().await?;
+        match channel.queue_declare(short(&queue.name)?, durable(), arguments(queue)).await {
+            Ok(_) => {
+                self.channel = Some(channel);
+                Ok(true)
+            }
+            // Its arguments differ, or the user may not configure it.
+            Err(error) if soft_error(&error).is_some() => Ok(false),
+            Err(error) => Err(DeclareError::Connection(fault_of(&error))),
+        }
+    }
+
     async fn declare_dead_letters(&mut self, name: &str) -> Result<(), DeclareError> {
         if self.is_missing(&BrokerEntity::Queue(name.to_owned())).await? {
-            self.create_queue(name, FieldTable::default()).await?;
+            self.create(&QueueDeclaration::new(name)).await?;
         }
         self.ensure_exchange(name).await?;
         self.bind(name, name, QueueDeclaration::ANY_KEY).await
@@ -120,19 +128,10 @@ impl<'a> Declarer<'a> {
         }
     }
 
-    async fn create_queue(&mut self, name: &str, mut arguments: FieldTable) -> Result<(), DeclareError> {
-        // RabbitMQ 4 would remove a message after 20 returns, and each lost connection is one. -1 means "no limit" only
-        // since 4.0.
-        arguments.insert("x-delivery-limit".into(), AMQPValue::LongInt(i32::MAX));
-        arguments.insert("x-queue-type".into(), text("quorum"));
-        self.create(name, arguments).await
-    }
-
-    async fn create(&mut self, name: &str, arguments: FieldTable) -> Result<(), DeclareError> {
-        let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
+    async fn create(&mut self, queue: &QueueDeclaration) -> Result<(), DeclareError> {
         let channel = self.channel().await?;
-        let outcome = channel.queue_declare(short(name)?, options, arguments).await.map(drop);
-        self.created(channel, &BrokerEntity::Queue(name.to_owned()), outcome)
+        let outcome = channel.queue_declare(short(&queue.name)?, durable(), arguments(queue)).await.map(drop);
+        self.created(channel, &BrokerEntity::Queue(queue.name.clone()), outcome)
     }
 
     /// Returns whether the exchange was missing.
@@ -196,6 +195,33 @@ impl DeclareError {
         let Self::Refused { error, .. } = self else { return false };
         matches!(soft_error(error), Some(AMQPSoftError::ACCESSREFUSED | AMQPSoftError::RESOURCELOCKED))
     }
+}
+
+fn durable() -> QueueDeclareOptions {
+    QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() }
+}
+
+fn arguments(queue: &QueueDeclaration) -> FieldTable {
+    if let Some(bytes) = queue.stream_bytes {
+        return stream_arguments(bytes);
+    }
+    let mut arguments = FieldTable::default();
+    arguments.insert("x-queue-type".into(), text("quorum"));
+    // RabbitMQ 4 would remove a message after 20 returns, and each lost connection is one. -1 means "no limit" only
+    // since 4.0.
+    arguments.insert("x-delivery-limit".into(), AMQPValue::LongInt(i32::MAX));
+    if let Some(dead_letters) = &queue.dead_letters {
+        arguments.insert("x-dead-letter-exchange".into(), text(dead_letters));
+        // The default strategy loses dead letters when a node fails. This one requires `reject-publish`.
+        arguments.insert("x-dead-letter-strategy".into(), text("at-least-once"));
+        arguments.insert("x-overflow".into(), text("reject-publish"));
+    }
+    if queue.single_active_consumer {
+        arguments.insert("x-single-active-consumer".into(), AMQPValue::Boolean(true));
+        // RabbitMQ 4.3 would wait a minute for the consumer of a dead node. Older versions ignore this.
+        arguments.insert("x-consumer-disconnected-timeout".into(), AMQPValue::LongInt(1000));
+    }
+    arguments
 }
 
 fn stream_arguments(bytes: u32) -> FieldTable {

@@ -83,6 +83,13 @@ pub trait Connector: Send + Sync + fmt::Debug {
         false
     }
 
+    /// Returns whether the first queue that the route [declares](Self::declare) was as the connector creates it, with
+    /// its dead letters, when the route's outlet last opened. By default it is not.
+    fn keeps_expired(&self, route: &str) -> bool {
+        let _ = route;
+        false
+    }
+
     /// Notifies the connector that the route puts values from messages into its routing keys, until it
     /// [restarts](Self::begin). `example` is such a key with harmless values. The connector refuses a message whose
     /// values would add address syntax of the broker, such as a wildcard. Does nothing by default.

@@ -10,7 +10,7 @@ use crate::bridge::routes::destination_cache::DestinationCache;
 use crate::bridge::services::live::Reloadable;
 use crate::config::own_names::OwnNames;
 use crate::config::queue_name::is_destination;
-use crate::config::{Accepts, Privacy, QueueManagerConfig};
+use crate::config::{Accepts, Expiry, Privacy, QueueManagerConfig};
 use crate::mqqb::wire::{BaseHeader, FormatName, Guid, QueuePath, UserMessage};
 
 /// Admission checks for incoming messages: the queue must be known and of the right kind, and the message must not be
@@ -172,7 +172,7 @@ impl Admission {
         if size > self.max_message as usize {
             return Err(Rejection::TooLarge { size, limit: self.max_message });
         }
-        if !route.config.from.ignore_expiry {
+        if route.config.from.expiry != Expiry::Ignored {
             self.in_time(message, now)?;
         }
         if message.is_encrypted() && route.config.from.privacy == Privacy::None {

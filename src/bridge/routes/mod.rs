@@ -22,8 +22,8 @@ pub(super) mod space;
 mod table;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -46,7 +46,7 @@ use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::JOURNAL;
 use crate::bridge::services::reader_lock::ReaderLock;
 use crate::config::{self, Options, RouteOptions};
-use crate::mqqb::wire::{FormatName, Guid, MessageId, QueuePath};
+use crate::mqqb::wire::{FormatName, Guid, QueuePath};
 use crate::security::{AccessList, SignaturePolicy, Trust};
 use crate::store::{QueueId, RetentionQueue, Store, WritePolicy};
 use crate::telemetry::RouteCounters;
@@ -96,10 +96,8 @@ pub struct RouteEntry {
     /// Tracks whether the broker confirms fast enough to skip disk writes.
     pub(super) pace: ConfirmPace,
     pub(super) order: OrderGate,
-    /// The first published message that has a time limit and asks for dead letters.
-    pub(super) first_expiring: OnceLock<MessageId>,
-    /// Whether the broker's queues have been checked because of it.
-    pub(super) is_expiry_checked: AtomicBool,
+    /// Whether the route has created its queue in the broker, which then keeps expired messages as dead letters.
+    pub(super) keeps_expired: AtomicBool,
     /// Whether the forwarder runs, and its last publish has not failed.
     pub(super) can_publish: watch::Sender<bool>,
     /// Bodies that admission has decrypted for the forwarder.
@@ -155,8 +153,7 @@ impl RouteEntry {
             reader_lock: before.reader_locks().of(queue),
             pace: ConfirmPace::new(),
             order: OrderGate::new(),
-            first_expiring: OnceLock::new(),
-            is_expiry_checked: AtomicBool::new(false),
+            keeps_expired: AtomicBool::new(false),
             can_publish: watch::Sender::new(false),
             decrypted: DecryptedBodies::default(),
             last_overflow: LastOverflow::default(),

@@ -1,7 +1,7 @@
 //! Identifies the setting that caused a refusal, where the [`Rejection`] alone does not show it.
 
 use crate::bridge::routes::rejection::{Rejection, wrong_form};
-use crate::config::{CipherChoice, Route, SecurityMode, ciphers_line};
+use crate::config::{CipherChoice, Expiry, Route, SecurityMode, ciphers_line};
 use crate::mqqb::wire::UserMessage;
 use crate::security::{BadSignature, Cipher, DecryptError, Provider, WrongOwner};
 use crate::telemetry::refusal_causes::{Dependency, OTHER_KEY_REMEDY, RefusalAdvice, RefusalCause, RouteSetting};
@@ -76,7 +76,7 @@ fn setting(rejection: &Rejection, route: &Route) -> Option<RouteSetting> {
         Rejection::NotTransactionalMessage { .. } | Rejection::NotTransactionalQueue { .. } => {
             |route| format!("{:?}", route.from.accepts)
         }
-        Rejection::Expired { .. } => |route| route.from.ignore_expiry.to_string(),
+        Rejection::Expired { .. } => |route| (route.from.expiry == Expiry::Ignored).to_string(),
         Rejection::Unopened(DecryptError::Cipher(_) | DecryptError::ShortKey { .. })
         | Rejection::BadSignature(BadSignature::ShortKey { .. }) => {
             |route| format!("{:?}", (&route.from.ciphers, route.mode))

@@ -6,6 +6,7 @@ mod addressing;
 mod body_type;
 mod carried;
 mod conversion;
+mod deadline;
 pub mod frameworks;
 mod ids;
 mod journal_copy;

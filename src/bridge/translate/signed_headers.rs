@@ -8,7 +8,9 @@
 use bytes::Bytes;
 use connector_api::{Headers, Value};
 
+use super::Untranslatable;
 use super::to_msmq::header_values::is_lost;
+use crate::config::ExtensionPolicy;
 use crate::mqqb::wire::{
     DeliveryMode, FormatName, Frame, Guid, MessageClass, MessageProperties, QueueField, SecurityItem, UserHeader,
     UserMessage, WideText,
@@ -17,12 +19,16 @@ use crate::security::SignatureVersion;
 
 const HEADER: &str = "msmq-signed-headers";
 const OMITTED: &str = "msmq-signed-headers-omitted";
-/// All AMQP headers must fit into one frame. Only long lists of queues come near this.
-const MAX_SIZE: usize = 16 << 10;
+/// Above this size, `extension_policy = "omit"` omits the header. Only long lists of queues come near it.
+const OMIT_ABOVE: usize = 16 << 10;
 const JOURNAL_FLAGS: u32 = UserHeader::POSITIVE_SOURCE_JOURNAL | UserHeader::NEGATIVE_SOURCE_JOURNAL;
 
-/// Adds the header for a signed message.
-pub(super) fn write(message: &UserMessage, headers: &mut Headers) {
+/// Adds the header for a signed message. If it is too long for the broker, the connector refuses the message.
+pub(super) fn write(
+    message: &UserMessage,
+    policy: ExtensionPolicy,
+    headers: &mut Headers,
+) -> Result<(), Untranslatable> {
     let mut bare = UserMessage::new(message.id(), 0, Guid::NULL, QueueField::None);
     bare.base.flags = message.base.priority().into();
     bare.user = UserHeader { flags: message.user.flags & JOURNAL_FLAGS, ..message.user.clone() };
@@ -40,10 +46,13 @@ pub(super) fn write(message: &UserMessage, headers: &mut Headers) {
         ..MessageProperties::new(MessageClass::NORMAL)
     };
     bare.multi_queue.clone_from(&message.multi_queue);
+    let may_omit = policy == ExtensionPolicy::Omit;
     match bare.to_packet() {
-        Ok(packet) if packet.len() <= MAX_SIZE => headers.set(HEADER, Value::Bytes(packet)),
+        Ok(packet) if !may_omit || packet.len() <= OMIT_ABOVE => headers.set(HEADER, Value::Bytes(packet)),
+        Err(why) if !may_omit => return Err(Untranslatable::SignedHeaders(why.to_string())),
         _ => headers.set(OMITTED, Value::Bool(true)),
     }
+    Ok(())
 }
 
 /// The signature metadata of a delivery on a transparent route.
@@ -72,10 +81,8 @@ impl SignedHeaders {
             Some(Value::Text(packet)) => Some(Bytes::from(packet.clone())),
             Some(_) => return Err(Malformed),
         };
-        let decode = |packet: Bytes| {
-            let frame = (packet.len() <= MAX_SIZE).then(|| Frame::new(packet).ok()).flatten();
-            frame.and_then(|frame| UserMessage::decode(&frame).ok()).ok_or(Malformed)
-        };
+        let decode =
+            |packet: Bytes| Frame::new(packet).ok().and_then(|frame| UserMessage::decode(&frame).ok()).ok_or(Malformed);
         Ok(Some(Self { version: version(headers), original: packet.map(decode).transpose()? }))
     }
 

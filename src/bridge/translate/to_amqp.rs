@@ -5,13 +5,13 @@ use connector_api::{Address, Body, GROUP_ID, Headers, MESSAGE_TYPE, Message, NO_
 use super::addressing::RESPONSE_ADDRESS;
 use super::body_type::body_headers;
 use super::frameworks::{self, BodyState};
-use super::{ConversionResult, ids, signed_headers};
+use super::{ConversionResult, deadline, ids, signed_headers};
 use crate::bridge::encryption::reencryptor::Resealed;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::destination_cache::DestinationCache;
 use crate::config::queue_name::short_name;
-use crate::config::{AmqpProperties, BODY_CLASS, ExtensionPolicy, Placeholder, fill};
+use crate::config::{AmqpProperties, BODY_CLASS, Expiry, ExtensionPolicy, Placeholder, fill};
 use crate::mqqb::wire::{BaseHeader, MessageId, SecurityHeader, SenderId, TransactionHeader, UserMessage, WideText};
 use crate::security::{BadSignature, CarriedSignature, ClearBody, Provider};
 
@@ -33,14 +33,23 @@ pub enum Untranslatable {
     /// The routing key would be too long.
     #[error("its routing key would have {0} bytes; AMQP allows {SHORT_STRING}")]
     RoutingKey(usize),
-    /// The extension is too long, and `to.extension_policy` dead-letters such messages.
-    #[error("its extension has {size} bytes; to.extension_limit allows {limit}")]
+    /// The extension is too long, and `to.extension_policy` does not let the route omit it.
+    #[error(
+        "its extension has {size} bytes; to.extension_limit allows {limit}; raise that limit, or set \
+         to.extension_policy = \"omit\" to publish the message without its extension"
+    )]
     Extension {
         /// The extension's size in bytes.
         size: usize,
         /// The configured maximum in bytes.
         limit: u64,
     },
+    /// What the message's signature covers cannot be passed on.
+    #[error(
+        "its signed headers cannot be encoded: {0}; set to.extension_policy = \"omit\" to publish the message \
+         without them"
+    )]
+    SignedHeaders(String),
     /// The message exceeded its `TimeToBeReceived`.
     #[error("the message expired in its queue: it had {limit} s to be received and is {age} s old")]
     Expired {
@@ -128,11 +137,12 @@ pub(in crate::bridge) fn forwarded(
     destination: &mut DestinationText,
 ) -> Result<Message, Untranslatable> {
     let properties = &message.properties;
-    let expiration = expiration(message, route, stay)?;
+    let left = expiration(message, route, stay)?;
     let label = properties.label.as_ref().map(WideText::to_text);
     let values = PlaceholderValues { message, route, label: label.as_deref(), class: conversion.class() };
     let routing_key = routing_key(&values)?;
     let mut headers = Headers::with_capacity(USUAL_HEADERS);
+    let expiration = left.and_then(|left| deadline::publish(message, route, stay.since, left, &mut headers));
     if let Some(template) = &route.config.to.group_id {
         let group = template.render_with_class(values.class, |placeholder| values.of(placeholder));
         headers.set(GROUP_ID, Value::Text(group));
@@ -147,7 +157,7 @@ pub(in crate::bridge) fn forwarded(
     if properties.class.0 != 0 {
         headers.set("msmq-class", Value::Int(i64::from(properties.class.0)));
     }
-    extension(message, route, &mut headers)?;
+    let overlong = extension(message, route, &mut headers);
     if let Some(name) = destination_text(message, destination) {
         headers.set("msmq-destination", Value::Text(name));
     }
@@ -184,11 +194,11 @@ pub(in crate::bridge) fn forwarded(
     let mut content_type = content_type(route, properties.body_type, conversion);
     let unpacking = route.config.to.unpack.map(|how| (how, body_state(message, route, &found.contents, conversion)));
     let body = match found.contents {
-        ForwardedBody::AsItCame => transparent_body(message, &mut headers),
+        ForwardedBody::AsItCame => transparent_body(message, route, &mut headers)?,
         ForwardedBody::Clear(_) if let ConversionResult::Done { body, .. } = conversion => Body::Clear(body.clone()),
         ForwardedBody::Clear(body) => Body::Clear(body.plaintext().clone()),
         ForwardedBody::Resealed(Resealed::Msmq { message, provider }) => {
-            resealed_body(&message, provider, &mut headers)
+            resealed_body(&message, route, provider, &mut headers)?
         }
         ForwardedBody::Resealed(Resealed::Jwe(jwe)) => {
             content_type = JOSE;
@@ -208,8 +218,10 @@ pub(in crate::bridge) fn forwarded(
         headers,
         body,
     };
-    if let Some((how, body)) = unpacking {
-        frameworks::unpack(message, route, how, body, redelivered, &mut amqp);
+    let is_unpacked =
+        unpacking.is_some_and(|(how, body)| frameworks::unpack(message, route, how, body, redelivered, &mut amqp));
+    if let Some(why) = overlong.filter(|_| !may_omit_extension(route, is_unpacked)) {
+        return Err(why);
     }
     apply_settings(&values, &mut amqp);
     Ok(amqp)
@@ -284,7 +296,7 @@ fn transaction(header: &TransactionHeader) -> Headers {
 /// Returns the remaining time to be received in milliseconds; `None` if unlimited.
 fn expiration(message: &UserMessage, route: &RouteEntry, stay: QueueTime) -> Result<Option<u64>, Untranslatable> {
     let limit = message.user.time_to_be_received;
-    if limit == BaseHeader::INFINITE || route.config.from.ignore_expiry {
+    if limit == BaseHeader::INFINITE || route.config.from.expiry == Expiry::Ignored {
         return Ok(None);
     }
     // The time before arrival compares the sender's clock with the bridge's, so allow for skew.
@@ -353,23 +365,28 @@ impl PlaceholderValues<'_> {
     }
 }
 
-/// Sets the extension header, subject to the route's size limit: all headers must fit into one frame.
-fn extension(message: &UserMessage, route: &RouteEntry, headers: &mut Headers) -> Result<(), Untranslatable> {
+/// Sets the extension header, subject to the route's size limit: all headers must fit into one frame. If it sets only
+/// the size, it returns the error for a route that may not omit the extension.
+fn extension(message: &UserMessage, route: &RouteEntry, headers: &mut Headers) -> Option<Untranslatable> {
     let extension = &message.properties.extension;
     let limit = route.config.to.extension_limit;
     if extension.is_empty() {
-        return Ok(());
+        return None;
     }
     if extension.len() as u64 <= limit {
         headers.set("msmq-extension", Value::Bytes(extension.clone()));
-        return Ok(());
+        return None;
     }
+    headers.set("msmq-extension-omitted", Value::Int(i64::try_from(extension.len()).unwrap_or(i64::MAX)));
+    Some(Untranslatable::Extension { size: extension.len(), limit })
+}
+
+/// `is_unpacked` says that all headers of the extension are published.
+const fn may_omit_extension(route: &RouteEntry, is_unpacked: bool) -> bool {
     match route.config.to.extension_policy {
-        ExtensionPolicy::Omit => {
-            headers.set("msmq-extension-omitted", Value::Int(i64::try_from(extension.len()).unwrap_or(i64::MAX)));
-            Ok(())
-        }
-        ExtensionPolicy::DeadLetter => Err(Untranslatable::Extension { size: extension.len(), limit }),
+        ExtensionPolicy::Refuse => is_unpacked,
+        ExtensionPolicy::Omit => true,
+        ExtensionPolicy::DeadLetter => false,
     }
 }
 
@@ -384,15 +401,15 @@ pub(in crate::bridge) fn sender_id(security: &SecurityHeader) -> Option<String> 
 }
 
 /// Returns the body unchanged, and copies its signature and encryption fields to headers without verifying them.
-fn transparent_body(message: &UserMessage, headers: &mut Headers) -> Body {
+fn transparent_body(message: &UserMessage, route: &RouteEntry, headers: &mut Headers) -> Result<Body, Untranslatable> {
     let body = message.properties.body.clone();
-    let Some(security) = &message.security else { return Body::Clear(body) };
+    let Some(security) = &message.security else { return Ok(Body::Clear(body)) };
     let encrypted = security.is_encrypted();
     headers.set("msmq-encrypted", Value::Bool(encrypted));
     if let Some(signature) = CarriedSignature::of(message) {
         headers.set("msmq-signature", Value::Bytes(signature.value));
         headers.set("msmq-hash-alg", Value::Int(i64::from(message.properties.hash_algorithm)));
-        signed_headers::write(message, headers);
+        signed_headers::write(message, route.config.to.extension_policy, headers)?;
     }
     if !security.sender_certificate.data.is_empty() {
         headers.set("msmq-sender-cert", Value::Bytes(security.sender_certificate.data.clone()));
@@ -403,29 +420,34 @@ fn transparent_body(message: &UserMessage, headers: &mut Headers) -> Body {
         headers.set("msmq-provider-name", Value::Text(name.to_string()));
     }
     if !encrypted {
-        return Body::Clear(body);
+        return Ok(Body::Clear(body));
     }
     let encrypted_key = security.encryption_key.data.clone();
     headers.set("msmq-dest-symm-key", Value::Bytes(encrypted_key.clone()));
     headers.set("msmq-encryption-alg", Value::Int(i64::from(message.properties.encryption_algorithm)));
     headers.set("msmq-privacy-level", Value::Int(i64::from(message.properties.privacy_level)));
-    Body::Sealed {
+    Ok(Body::Sealed {
         ciphertext: body,
         encrypted_key,
         algorithm: message.properties.encryption_algorithm,
         provider: provider.map(|(_, name)| name.to_string()),
-    }
+    })
 }
 
 /// Returns a re-encrypted body. Sets the same headers as a transparent route, always including the provider.
-fn resealed_body(message: &UserMessage, provider: Provider, headers: &mut Headers) -> Body {
-    let mut body = transparent_body(message, headers);
+fn resealed_body(
+    message: &UserMessage,
+    route: &RouteEntry,
+    provider: Provider,
+    headers: &mut Headers,
+) -> Result<Body, Untranslatable> {
+    let mut body = transparent_body(message, route, headers)?;
     headers.set("msmq-provider-type", Value::Int(i64::from(provider.type_code())));
     headers.set("msmq-provider-name", Value::Text(provider.name().to_owned()));
     if let Body::Sealed { provider: name, .. } = &mut body {
         *name = Some(provider.name().to_owned());
     }
-    body
+    Ok(body)
 }
 
 /// Formats the correlation ID. All zeros means that there is none.

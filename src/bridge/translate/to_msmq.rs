@@ -157,10 +157,8 @@ fn with_endpoints(
     endpoints: Option<&Endpoints>,
 ) -> Result<Translated, Unsendable> {
     let signed = match route.protection {
-        Protection::Transparent => SignedHeaders::read(&incoming.headers).map_err(|Malformed| Unsendable::Header {
-            name: SignedHeaders::HEADER,
-            what: "not a packet of up to 16 KiB",
-        })?,
+        Protection::Transparent => SignedHeaders::read(&incoming.headers)
+            .map_err(|Malformed| Unsendable::Header { name: SignedHeaders::HEADER, what: "not a packet" })?,
         Protection::Own { .. } => None,
     };
     let Some(signed) = signed else { return translate(incoming, route, world, endpoints, None) };
@@ -213,6 +211,7 @@ fn translate(
     message.base.flags = if is_transactional { 0 } else { u16::from(priority) };
     message.base.time_to_reach_queue = route.to.time_to_reach_queue.map_or(BaseHeader::INFINITE, seconds);
     message.user.time_to_be_received = time_to_be_received(incoming, route);
+    super::deadline::restore(incoming, &mut message.user);
     message.delivery = match route.to.delivery {
         Some(Delivery::Transactional) => DeliveryMode::Transactional(transaction(route)),
         Some(Delivery::Recoverable) => DeliveryMode::Recoverable,

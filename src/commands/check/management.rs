@@ -35,7 +35,8 @@ pub(super) async fn check(
     );
     let _ = writeln!(context.out, "connector {connector}: read bindings and policies from {}", management.url);
     for (route, options) in &from_msmq {
-        if let Some(Some(why)) = waits.get(&route.name).filter(|_| route.is_ordered(options)) {
+        // A route that is not announced as transactional may never get a message that waits.
+        if let Some(Some(why)) = waits.get(&route.name).filter(|_| route.is_ordered(options, route.from.announced)) {
             let _ = write_escaped!(
                 context.out,
                 "route {}: waits for each confirm to keep its order, because {why}",

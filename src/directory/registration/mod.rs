@@ -72,7 +72,7 @@ pub struct RegisteredQueue {
     pub has_own_guid: bool,
     /// The queue object.
     pub object: Object,
-    /// Whether the queue accepts both transactional and non-transactional messages, which the directory cannot express.
+    /// Whether the route has `transactional = "both"` in its file, which the directory cannot express.
     pub takes_both: bool,
 }
 
@@ -214,7 +214,7 @@ impl RegisteredQueue {
             Attribute::once("objectClass", "mSMQQueue"),
             // Set only on creation, so that an administrator's label is preserved.
             Attribute::once("mSMQLabelEx", route.name.clone()),
-            Attribute::kept("mSMQTransactional", flag(from.accepts == Accepts::Transactional)),
+            Attribute::kept("mSMQTransactional", flag(from.announced == Accepts::Transactional)),
             Attribute::kept("mSMQAuthenticate", flag(from.authenticate == Authenticate::Required)),
             Attribute::kept("mSMQPrivacyLevel", privacy.to_string()),
             Attribute::kept("mSMQJournal", flag(from.journal.is_some())),
@@ -232,7 +232,7 @@ impl RegisteredQueue {
             has_own_guid: from.guid.is_some(),
             object: Object { dn: child(&common_name, manager_dn), attributes },
             common_name,
-            takes_both: from.accepts == Accepts::Both,
+            takes_both: from.announced == Accepts::Both,
         })
     }
 }

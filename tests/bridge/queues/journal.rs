@@ -92,7 +92,7 @@ async fn the_journal_of_a_converting_route_gives_windows_the_original_bytes() {
         let mut machine = FakeQueueManager::new("win01");
         machine.switch_on().await;
         // Neither conversion may apply.
-        let there = inward("orders", "orders", "journal = true") + "body = 'json'";
+        let there = inward("orders", "orders", "journal = true") + "body = 'json'\nextension_policy = 'omit'";
         let back = route(&machine.queue("orders"), "", &format!("delivery = '{delivery}'\nbody = 'xml-string'"));
         let setup =
             Setup::new(&format!("[addresses]\nwin01 = '{}'", machine.address), &[("orders", there), ("back", back)]);

@@ -34,7 +34,8 @@ async fn send_to_port(port: u16, queue: &str, arguments: &str) -> (Exit, String)
 
 #[tokio::test]
 async fn send_reports_the_outcome_of_its_messages() {
-    let routes = [("in", inward("orders", "x", "transactional = true")), ("plain", inward("plain", "x", ""))];
+    let plain = inward("plain", "x", "transactional = false");
+    let routes = [("in", inward("orders", "x", "transactional = true")), ("plain", plain)];
     let setup = Setup::new("", &routes);
     let bridge = setup.start().await;
     let (exit, text) = send(&bridge, "orders", "--delivery transactional --count 100").await;

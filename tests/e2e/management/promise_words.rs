@@ -4,7 +4,6 @@
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::UserHeader;
 use serde_json::json;
-use test_support::event_docs::assert_documented;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 
 use super::site::{Report, Site, Statistics, section};
@@ -13,7 +12,7 @@ use crate::harness::process::{RETURNING, return_route, route, status, until};
 use crate::harness::sender::{deliver, message, runtime};
 use crate::harness::setup::Setup;
 
-const EXPIRY: &str = "its time limit ends in a queue of the broker";
+const EXPIRY: &str = "its time limit ends in a queue of the broker that keeps no dead letters";
 
 /// Returns the exceptions that a promise lists for a message to be lost, repeated or overtaken.
 fn exceptions(promise: &str, what: &str) -> String {
@@ -26,34 +25,27 @@ fn promise(site: &Site, setup: &Setup) -> String {
     Report::of(setup).text
 }
 
-/// Returns the keys that the recipe for WCF puts into `[from]`, for messages without a transaction.
-fn wcf_recipe() -> String {
-    let page = std::fs::read_to_string("docs/recipes.md").unwrap();
-    let recipe = page.split_once("### A WCF client").unwrap().1.split_once("[from]").unwrap().1;
-    recipe.split_once("```").unwrap().0.replace("transactional = true", "")
-}
-
 #[test]
-fn a_message_expires_in_the_broker_only_where_the_promise_and_the_log_say_so() {
+fn a_message_that_asks_for_dead_letters_expires_in_the_broker_only_where_the_promise_says_so() {
     let dead_letters = json!({ "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q.dead" });
-    let recipe = wcf_recipe();
-    // The queue's arguments if it exists, whether the route declares it and has the API, and where the message ends.
+    let enforced = "ignore_expiry = false";
+    // The queue's arguments if it exists, whether the route declares it, and where the message ends.
     let cases = [
-        (Some(json!({})), false, true, "", None),
-        (Some(json!({})), true, false, "", None),
-        (Some(json!({ "x-dead-letter-exchange": "nowhere" })), false, true, "", None),
-        (Some(dead_letters), false, true, "", Some("q.dead")),
-        (None, true, false, "", Some("q.dead")),
-        (Some(json!({})), false, true, recipe.as_str(), Some("q")),
+        (Some(json!({})), false, "", Some("q")),
+        (Some(json!({})), true, "", Some("q")),
+        (None, true, "", Some("q.dead")),
+        (Some(json!({})), false, enforced, None),
+        (Some(json!({ "x-dead-letter-exchange": "nowhere" })), false, enforced, None),
+        (Some(dead_letters), false, enforced, Some("q.dead")),
     ];
     std::thread::scope(|scope| {
-        for (arguments, declares, has_api, from, end) in &cases {
-            scope.spawn(move || expire(arguments.as_ref(), *declares, *has_api, from, *end));
+        for (arguments, declares, from, end) in &cases {
+            scope.spawn(move || expire(arguments.as_ref(), *declares, from, *end));
         }
     });
 }
 
-fn expire(arguments: Option<&serde_json::Value>, declares: bool, has_api: bool, from: &str, end: Option<&str>) {
+fn expire(arguments: Option<&serde_json::Value>, declares: bool, from: &str, end: Option<&str>) {
     let site = Site::new(Statistics::On);
     site.admin.queue("z", &json!({}));
     if let Some(arguments) = arguments {
@@ -62,8 +54,8 @@ fn expire(arguments: Option<&serde_json::Value>, declares: bool, has_api: bool, 
         site.admin.queue("q.dead", &json!({}));
     }
     let orders = format!("declare = {declares}\n{}", route("orders", "", "q", from, ""));
-    let api = if has_api { section(&site.admin.url()) } else { String::new() };
-    let setup = Setup::with_broker(&site.uri, &api, &[("orders", &orders), ("z", &route("z", "", "z", "", ""))]);
+    let later = route("z", "", "z", "ignore_expiry = false", "");
+    let setup = Setup::with_broker(&site.uri, "", &[("orders", &orders), ("z", &later)]);
     let bridge = setup.spawn();
     bridge.wait_for_event("ready");
     let promise = promise(&site, &site.setup(&[("orders", &orders)]));
@@ -79,16 +71,13 @@ fn expire(arguments: Option<&serde_json::Value>, declares: bool, has_api: bool, 
             status(&setup)["routes"][index]["confirmed_messages"] != 0
         });
     }
-    // The later message of the route z shows when the bridge has checked, and when the time limit is over.
-    assert_documented(&bridge.wait_for(|line| line["event"] == "expiry_unprotected" && line["route"] == "z"));
     let runtime = runtime();
     let client = runtime.block_on(Publisher::connect(&site.uri));
     let depth = |queue| runtime.block_on(client.depth(queue));
+    // The later message of the route z shows when the time limit is over.
     until("the time limit is over", || depth("z") == 0);
     until("the message is at its end", || end.map_or_else(|| depth("q") == 0, |queue| depth(queue) > 0));
     assert_eq!(exceptions(&promise, "lost").contains(EXPIRY), end.is_none(), "{arguments:?}: {promise}");
-    assert_eq!(bridge.count("expiry_unprotected"), 1 + usize::from(end.is_none()), "{arguments:?}");
-    bridge.wait_for_words("expiry_unprotected", &[if has_api { "discards those" } else { "cannot see" }]);
     site.delete();
 }
 

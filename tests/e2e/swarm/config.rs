@@ -96,8 +96,10 @@ pub(super) fn route(index: usize, settings: Settings, names: &Names) -> String {
             } else {
                 format!("exchange = '{queue}'\nrouting_key = '{routing_key}'")
             };
-            let (is_transactional, window) = (settings.is_transactional(), key("max_in_flight", window));
-            let _ = write!(text, "queue = 'private$\\in{index}'\ntransactional = {is_transactional}\n{quota}");
+            // Without the key, the promise would excuse a transactional message as if it were express.
+            let transactional = key("transactional", settings.is_transactional().then(|| "true".to_owned()));
+            let window = key("max_in_flight", window);
+            let _ = write!(text, "queue = 'private$\\in{index}'\n{transactional}{quota}");
             let _ = writeln!(text, "[to]\nconnector = '{connector}'\n{address}\n{window}type = 'revision{revision}'");
             if settings.is_confirmed() {
                 let exchange = if is_amqp10 { format!("/exchanges/{}/x", names.dead()) } else { names.dead() };

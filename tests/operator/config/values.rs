@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use mqbridge::config::{
-    Accepts, Authenticate, ExtensionPolicy, FailureDestination, HttpConfig, LogFormat, LogLevel, OnQuota, Placeholder,
-    Privacy, SecurityMode, Senders, Signature, Summary, Unroutable, UriSource,
+    Accepts, Authenticate, Expiry, ExtensionPolicy, FailureDestination, HttpConfig, LogFormat, LogLevel, OnQuota,
+    Placeholder, Privacy, SecurityMode, Senders, Signature, Summary, Unroutable, UriSource,
 };
 use mqbridge::mqqb::wire::QueuePath;
 
@@ -50,16 +50,16 @@ fn a_minimal_configuration_has_the_documented_defaults() {
     assert_eq!(route.name, "orders");
     assert_eq!(route.from.queue, QueuePath::Private { name: "orders".to_owned(), suffix: None });
     assert_eq!((route.from.private_id, route.from.guid), (None, None));
-    assert_eq!(route.from.accepts, Accepts::NonTransactional);
+    assert_eq!((route.from.accepts, route.from.announced), (Accepts::Both, Accepts::NonTransactional));
     assert_eq!((route.from.authenticate, route.from.privacy), (Authenticate::Optional, Privacy::Optional));
     assert_eq!(route.from.min_signature, Signature::V1);
     assert_eq!(route.from.senders, Senders::Everyone);
-    assert_eq!((route.from.quota, route.from.on_quota, route.from.ignore_expiry), (1 << 30, OnQuota::Hold, false));
+    assert_eq!((route.from.quota, route.from.on_quota, route.from.expiry), (1 << 30, OnQuota::Hold, Expiry::Guarded));
     assert_eq!((route.to.connector.as_str(), route.to.exchange.as_str()), ("rabbit", "orders"));
     assert_eq!(route.to.routing_key.to_string(), "{queue}");
     assert_eq!(route.to.content_type, None);
     assert_eq!((route.to.max_in_flight, route.to.strict_order), (512, false));
-    assert_eq!((route.to.extension_limit, route.to.extension_policy), (64 << 10, ExtensionPolicy::Omit));
+    assert_eq!((route.to.extension_limit, route.to.extension_policy), (64 << 10, ExtensionPolicy::Refuse));
     assert_eq!((route.mode, route.required), (SecurityMode::NonTransparent, true));
     assert_eq!(
         (&route.refused, &route.unroutable),
@@ -160,7 +160,7 @@ unroutable = \";Later\"
     assert_eq!(route.from.queue, QueuePath::Public { name: "Orders".to_owned(), suffix: None });
     assert_eq!(route.from.guid.unwrap().to_string(), "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a");
     let from = &route.from;
-    assert_eq!((from.privacy, from.on_quota, from.ignore_expiry), (Privacy::None, OnQuota::Refuse, true));
+    assert_eq!((from.privacy, from.on_quota, from.expiry), (Privacy::None, OnQuota::Refuse, Expiry::Ignored));
     assert_eq!(
         route.to.routing_key.render(|name| {
             assert_eq!(name, Placeholder::Label);

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::SocketAddr;
 
-use mqbridge::mqqb::wire::{MessageClass, UserHeader};
+use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, TransactionHeader, TxSequenceId};
 use testkit::SharedBroker;
 
 use super::{Mailbox, PrivateJournal, Scene, start_rsyslog};
@@ -41,11 +41,22 @@ fn the_released_alerts_report_each_loss_and_no_silence_after_a_start() {
         assert!(mail.body.contains(words) && mail.body.contains(" -> "), "{mail:?}");
     };
 
-    let mut expiring = message("orders", 1);
-    expiring.user.time_to_be_received = 3600;
-    expiring.user.flags |= UserHeader::NEGATIVE_SOURCE_JOURNAL;
-    deliver(address, &[expiring]);
-    expect("EVENT message_at_risk", "give the queue a dead-letter exchange");
+    // The second message belongs to an earlier sequence, as after a restore of its sender.
+    let [current, stale] = [(10, 2), (11, 1)].map(|(ordinal, sequence)| {
+        let mut order = message("orders", ordinal);
+        order.base.set_priority(0);
+        order.delivery = DeliveryMode::Transactional(TransactionHeader {
+            flags: TransactionHeader::FIRST | TransactionHeader::LAST,
+            sequence_id: TxSequenceId { timestamp: 1, ordinal: sequence },
+            sequence_number: 1,
+            previous_sequence_number: 0,
+            connector_queue_manager: None,
+        });
+        order
+    });
+    deliver(address, &[current]);
+    deliver(address, &[stale]);
+    expect("EVENT message_at_risk", "belongs to an older sequence");
 
     for ordinal in [2, 3] {
         let mut large = message("orders", ordinal);

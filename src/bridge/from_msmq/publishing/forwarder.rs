@@ -25,7 +25,7 @@ use crate::bridge::services::reader_lock::UnconfirmedPositions;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::tracking::queues::removals::Removals;
 use crate::bridge::tracking::requests::Requests;
-use crate::config::{FailureDestination, UnroutablePolicy};
+use crate::config::{Expiry, FailureDestination, UnroutablePolicy};
 use crate::net::Stop;
 
 /// Forwards one route: reads its queue in order, publishes, and removes what the broker confirms.
@@ -96,7 +96,7 @@ impl Forwarder {
                 UnroutablePolicy::SetAside(_) => OnUnroutable::SetAside,
             },
             expiry: match config.dead_letters() {
-                _ if config.from.ignore_expiry => OnExpiry::Ignore,
+                _ if config.from.expiry == Expiry::Ignored => OnExpiry::Ignore,
                 FailureDestination::Exchange(_) => OnExpiry::ToExchange,
                 FailureDestination::DeadLetter | FailureDestination::SubQueue(_) => OnExpiry::ToDisk,
             },

@@ -27,9 +27,9 @@ use crate::bridge::translate::{
     ConversionResult, DestinationText, ForwardedBody, ProcessedBody, QueueTime, Untranslatable, add_pulled_headers,
     address_reply, forwarded,
 };
-use crate::config::{BodyPolicy, Brokers, FailureDestination};
+use crate::config::{BodyPolicy, Brokers, ExtensionPolicy, FailureDestination};
 use crate::mqqb::Moment;
-use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserHeader, UserMessage};
+use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserMessage};
 use crate::net::Clock;
 use crate::security::{Authenticity, CipherPolicy, ClearBody, EncryptedBody};
 use crate::store::StoredMessage;
@@ -121,9 +121,6 @@ impl<'a> PublishPreparer<'a> {
         match async { self.translate(&stored, &packet, admitted?, is_repeat).await }.await {
             Ok(translated) => {
                 let id = packet.message().id();
-                if translated.expiration.is_some() && packet.message().user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL) {
-                    self.route.first_expiring.get_or_init(|| id);
-                }
                 let asks = packet.into_session().filter(|message| wants_answers(message));
                 let StoredMessage { position, frame: packet, received_at, .. } = stored;
                 let (size, handed_over) = (packet.len().max(translated.body.bytes().len()), self.handed_over);
@@ -247,9 +244,12 @@ impl<'a> PublishPreparer<'a> {
         let config = &self.route.config;
         let (class, destination) = match why {
             Untranslatable::Expired { .. } => (MessageClass::NACK_RECEIVE_TIMEOUT, config.dead_letters()),
-            // Refused by `to.extension_policy`.
-            Untranslatable::Extension { .. } => (MessageClass::NACK_RECEIVE_REJECTED, config.dead_letters()),
-            Untranslatable::RoutingKey(_) => (MessageClass::NACK_RECEIVE_REJECTED, &config.refused),
+            Untranslatable::Extension { .. } if config.to.extension_policy == ExtensionPolicy::DeadLetter => {
+                (MessageClass::NACK_RECEIVE_REJECTED, config.dead_letters())
+            }
+            Untranslatable::Extension { .. } | Untranslatable::SignedHeaders(_) | Untranslatable::RoutingKey(_) => {
+                (MessageClass::NACK_RECEIVE_REJECTED, &config.refused)
+            }
         };
         StepError::undeliverable(class, why.to_string(), destination)
     }

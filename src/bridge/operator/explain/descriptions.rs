@@ -7,9 +7,9 @@ use crate::bridge::from_msmq::publishing::reply_attempts::MAX_ATTEMPTS;
 use crate::bridge::routes::rejection::{AccessListSource, Rejection};
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::config::{
-    Accepts, Acknowledge, AmqpTarget, Authenticate, BodyReading, Destination, ExtensionPolicy, FailureDestination,
-    OnQuota, Placeholder, Privacy, Protection, Reseal, ResealForm, ReturnRoute, Route, RoutingKeyTemplate,
-    SecurityMode, Senders, TargetForm, UnroutablePolicy,
+    Accepts, Acknowledge, AmqpTarget, Authenticate, BodyReading, Destination, Expiry, ExtensionPolicy,
+    FailureDestination, OnQuota, Placeholder, Privacy, Protection, Reseal, ResealForm, ReturnRoute, Route,
+    RoutingKeyTemplate, SecurityMode, Senders, TargetForm, UnroutablePolicy,
 };
 use crate::mqqb::wire::FormatName;
 use crate::security::{AccessDenied, BadSignature, Cipher, DecryptError, HashAlgorithm};
@@ -119,7 +119,7 @@ pub(super) fn admits(route: &RouteEntry, max_message: u32) -> Vec<ExplanationRow
         line("size", format!("packets of up to {max_message} bytes"))
             .otherwise(&Rejection::TooLarge { size: 0, limit: max_message }),
     );
-    lines.push(if from.ignore_expiry {
+    lines.push(if from.expiry == Expiry::Ignored {
         line("expiry", "expired messages are accepted (from.ignore_expiry)")
     } else {
         line("expiry", "only unexpired messages, allowing for queue_manager.clock_skew").otherwise(
@@ -238,24 +238,43 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
                 Acknowledge::Confirmed => "it is not acknowledged, and its sender keeps it",
             },
         ),
-        line(
-            "its extension is longer than to.extension_limit",
-            match route.to.extension_policy {
-                ExtensionPolicy::Omit => format!(
-                    "over {} bytes it is forwarded without the extension, with the header msmq-extension-omitted",
-                    route.to.extension_limit
-                ),
-                ExtensionPolicy::DeadLetter => {
-                    format!("over {} bytes: {}", route.to.extension_limit, place(route.dead_letters()))
-                }
-            },
-        ),
+        line("its extension is longer than to.extension_limit", long_extension(route, place)),
+        line("its time limit ends in the broker", expiry_in_broker(entry)),
     ];
     if is_for_replies {
         let what = "it correlates with no remembered request that has a reply-to (on_failure.refused)";
         rows.insert(0, line(what, place(&route.refused)));
     }
     rows
+}
+
+fn long_extension(route: &Route, place: impl Fn(&FailureDestination) -> String) -> String {
+    let limit = route.to.extension_limit;
+    match route.to.extension_policy {
+        ExtensionPolicy::Refuse if route.to.unpack.is_some() => {
+            format!("over {limit} bytes, unless all its headers are unpacked: {}", place(&route.refused))
+        }
+        ExtensionPolicy::Refuse => format!("over {limit} bytes: {}", place(&route.refused)),
+        ExtensionPolicy::Omit => {
+            format!("over {limit} bytes it is forwarded without the extension, with the header msmq-extension-omitted")
+        }
+        ExtensionPolicy::DeadLetter => format!("over {limit} bytes: {}", place(route.dead_letters())),
+    }
+}
+
+fn expiry_in_broker(route: &RouteEntry) -> &'static str {
+    match route.config.from.expiry {
+        Expiry::Ignored => "it stays, because it is published without its limit (from.ignore_expiry)",
+        Expiry::Enforced => "the broker discards or dead-letters it",
+        Expiry::Guarded if route.options.declare => {
+            "a queue that the route has created dead-letters it; in any other it stays, with the header \
+             msmq-deadline, if its sender asks for dead letters or a receipt"
+        }
+        Expiry::Guarded => {
+            "it stays, with the header msmq-deadline, if its sender asks for dead letters or a receipt; otherwise \
+             the broker discards or dead-letters it"
+        }
+    }
 }
 
 /// Describes route settings whose effect the example message does not show.
@@ -397,6 +416,7 @@ fn origin(header: &str) -> &'static str {
         "msmq-certificate-verified" => "the signature was verified with a certificate that has no known owner",
         "msmq-signature-version" => "the version of the signature that was verified",
         "msmq-transaction" => "the sender's transaction",
+        "msmq-deadline" => "when the time to be received ends",
         "msmq-redelivered" => "whether it may have been published before",
         "msmq-extension" | "msmq-extension-omitted" => "the extension",
         "msmq-encrypted" => "whether the body is encrypted",

@@ -10,7 +10,7 @@ use crate::bridge::security_checks::NotAdmitted;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::config::machines::{PULL_PREFIX, PullSource};
-use crate::config::{Acknowledge, Authenticate};
+use crate::config::{Acknowledge, Authenticate, Expiry};
 use crate::mqqb::wire::{DirectName, FormatName, UserMessage};
 
 impl Explainer {
@@ -80,8 +80,10 @@ fn admits(route: &RouteEntry, source: &PullSource, max_message: u32) -> Vec<Expl
         Authenticate::Required => "only signed messages from a sender that the bridge has verified",
         Authenticate::Optional => "signed or unsigned",
     };
-    let expiry =
-        if from.ignore_expiry { "expired messages too (from.ignore_expiry)" } else { "the time to be received counts" };
+    let expiry = match from.expiry {
+        Expiry::Ignored => "expired messages too (from.ignore_expiry)",
+        Expiry::Guarded | Expiry::Enforced => "the time to be received counts",
+    };
     let quota = match from.acknowledge {
         Acknowledge::Confirmed => "none: unconfirmed messages stay on Windows".to_owned(),
         Acknowledge::Safe | Acknowledge::Stored => {

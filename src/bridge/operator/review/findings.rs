@@ -39,8 +39,8 @@ pub(super) struct Findings<'a> {
     discarding: BTreeSet<String>,
     /// The routes with a queue that sends its dead letters at most once.
     losing_dead_letters: BTreeSet<String>,
-    /// Whether the queues of a route keep a message whose own time limit ends there, where their settings are known.
-    keeping_expired: BTreeMap<String, bool>,
+    /// The routes whose queues are known to keep a message whose own time limit ends there.
+    keeping_expired: BTreeSet<String>,
 }
 
 /// What follows from a setting, and what to do.
@@ -116,7 +116,7 @@ impl<'a> Findings<'a> {
             by_key: BTreeMap::new(),
             discarding: BTreeSet::new(),
             losing_dead_letters: BTreeSet::new(),
-            keeping_expired: BTreeMap::new(),
+            keeping_expired: BTreeSet::new(),
         }
     }
 
@@ -124,12 +124,8 @@ impl<'a> Findings<'a> {
     pub(super) fn facts(&self, route: &str, is_known: bool) -> BrokerFacts {
         let never_discards = is_known && !self.discarding.contains(route);
         let never_loses_kept = never_discards && !self.losing_dead_letters.contains(route);
-        let keeps_expired = self.keeps_expired(route, is_known) == Some(true);
+        let keeps_expired = is_known && self.keeping_expired.contains(route);
         BrokerFacts { never_discards, keeps_expired, never_loses_kept, ..BrokerFacts::default() }
-    }
-
-    pub(super) fn keeps_expired(&self, route: &str, is_known: bool) -> Option<bool> {
-        self.keeping_expired.get(route).copied().filter(|keeps| is_known || !keeps)
     }
 
     /// Returns the findings, those that stop routes first.
@@ -234,9 +230,11 @@ impl<'a> Findings<'a> {
     fn of_expiry(&mut self, route: &str, places: &[RestingPlace<'_>], first: &[&Queue]) {
         let first: BTreeSet<_> = first.iter().map(|queue| queue.name()).collect();
         let mut places = places.iter().filter(|place| first.contains(place.queue.name()));
-        if !first.is_empty() && places.clone().all(|place| place.queue.has_known_settings()) {
-            let keeps = places.all(|place| place.why_removed_are_lost.is_none() || place.queue.is_stream());
-            self.keeping_expired.insert(route.to_owned(), keeps);
+        let keeps = |place: &RestingPlace<'_>| {
+            place.queue.has_known_settings() && (place.why_removed_are_lost.is_none() || place.queue.is_stream())
+        };
+        if !first.is_empty() && places.all(keeps) {
+            self.keeping_expired.insert(route.to_owned());
         }
     }
 

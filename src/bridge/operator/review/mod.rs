@@ -34,8 +34,6 @@ pub(crate) struct Review {
     /// For each route from MSMQ, why it must wait for each confirm to keep its order, if it must.
     pub(crate) waits: BTreeMap<String, Option<String>>,
     pub(crate) promises: BTreeMap<String, Promise>,
-    /// For each route from MSMQ, whether its queues keep expired messages, if the API shows that.
-    pub(crate) keeps_expired: BTreeMap<String, bool>,
 }
 
 /// Reads the broker's topology. The files of secrets are read each time, so they can be rotated.
@@ -76,7 +74,6 @@ impl Review {
     ) -> Self {
         let (mut findings, mut waits) = (Findings::new(topology, management), BTreeMap::new());
         let (mut promises, mut has_consumers) = (BTreeMap::new(), false);
-        let mut keeps_expired = BTreeMap::new();
         let shows_all = topology.unseen(false).is_empty();
         let from_msmq: Vec<_> = from_msmq.collect();
         findings.of_former_bindings(&from_msmq);
@@ -92,8 +89,6 @@ impl Review {
             let has_quorum = reach.iter().flat_map(|reach| &reach.queues).any(|queue| queue.is_quorum());
             let never_rejects = why_wait.is_none() && !has_quorum;
             let is_known = shows_all && reach.is_some_and(|reach| reach.is_complete);
-            keeps_expired
-                .extend(findings.keeps_expired(&route.name, is_known).map(|keeps| (route.name.clone(), keeps)));
             let facts = BrokerFacts { never_rejects, ..findings.facts(&route.name, is_known) };
             promises.insert(route.name.clone(), route.promise(options, facts));
             waits.insert(route.name.clone(), why_wait);
@@ -112,12 +107,6 @@ impl Review {
             };
             promises.insert(route.name.clone(), route.promise(options, facts));
         }
-        Self {
-            findings: findings.into_sorted(),
-            unseen: topology.unseen(has_consumers),
-            waits,
-            promises,
-            keeps_expired,
-        }
+        Self { findings: findings.into_sorted(), unseen: topology.unseen(has_consumers), waits, promises }
     }
 }

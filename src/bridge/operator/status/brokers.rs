@@ -111,7 +111,7 @@ async fn read_once(view: &BridgeView, active: &Arc<ActiveRoutes>, connector: &st
     }
 }
 
-pub(super) async fn read(
+async fn read(
     active: Arc<ActiveRoutes>,
     connector: String,
     config: &ManagementConfig,

@@ -14,7 +14,6 @@ mod route_health;
 pub(crate) mod sharing;
 pub(crate) mod snapshot;
 mod summary;
-mod time_limits;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -193,7 +192,6 @@ impl BridgeView {
         tasks.spawn(Arc::clone(self).keep(stop.clone()));
         tasks.spawn(monitor::run(Arc::clone(self), stop.clone()));
         tasks.spawn(brokers::run(Arc::clone(self), stop.clone()));
-        tasks.spawn(time_limits::run(Arc::clone(self), stop.clone()));
         tasks.spawn(expiry::run(Arc::clone(self), stop.clone()));
     }
 

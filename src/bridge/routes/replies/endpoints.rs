@@ -133,7 +133,7 @@ impl EndpointTable {
             machine: options.machine_of(&route.name, &own.name).to_owned(),
             is_transactional: match options.pull(&route.name) {
                 Some(source) => source.is_transactional,
-                None => Some(route.from.accepts != Accepts::NonTransactional),
+                None => Some(route.from.announced != Accepts::NonTransactional),
             },
         };
         let broker = BrokerEndpoint { exchange: route.to.exchange.clone(), key: route.fixed_key() };

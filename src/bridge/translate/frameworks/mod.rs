@@ -1,8 +1,8 @@
 //! Translates between AMQP headers and the headers that messaging frameworks keep in the MSMQ extension.
 //!
 //! The extension is untrusted input. If it cannot be parsed, it is forwarded unchanged with a header that gives the
-//! reason; no message is lost, refused or held because of it. Parsing stops at the end of the list, because senders
-//! pass buffers with trailing zeros or stale bytes.
+//! reason; no message is lost, refused or held because of its form. Parsing stops at the end of the list, because
+//! senders pass buffers with trailing zeros or stale bytes.
 
 mod addresses;
 mod body_fields;

@@ -53,7 +53,8 @@ pub(in crate::bridge::translate) struct BodyState {
 }
 
 /// Adds the headers in the extension of `message` to its AMQP form, as far as they fit, and sets the properties that
-/// the framework's RabbitMQ transport prefers to its headers.
+/// the framework's RabbitMQ transport prefers to its headers. Returns whether the extension is a list of
+/// headers, and all of them are added.
 pub(in crate::bridge::translate) fn unpack(
     message: &UserMessage,
     route: &RouteEntry,
@@ -61,14 +62,18 @@ pub(in crate::bridge::translate) fn unpack(
     body: BodyState,
     is_repeated: bool,
     amqp: &mut Message,
-) {
+) -> bool {
     let (extension, limit) = (&message.properties.extension, route.config.to.extension_limit);
     let (framework, found) = match recognise(how, extension) {
         Some((framework, Ok(found))) => (framework, found),
         Some((framework, Err(why))) => {
-            return amqp.headers.set(UNPARSED, Value::Text(format!("{}: {why}", framework.word())));
+            amqp.headers.set(UNPARSED, Value::Text(format!("{}: {why}", framework.word())));
+            return false;
         }
-        None => return place(&trace_context::carried(extension).unwrap_or_default(), limit, &mut amqp.headers),
+        None => {
+            place(&trace_context::carried(extension).unwrap_or_default(), limit, &mut amqp.headers);
+            return false;
+        }
     };
     let mut found = as_published(framework, found, message.properties.app_specific);
     let dialect = Dialect::of(framework, &found, None);
@@ -82,7 +87,7 @@ pub(in crate::bridge::translate) fn unpack(
         };
         translate_addresses(&translator, &mut found, body.is_editable, amqp);
     }
-    place(&found, limit, &mut amqp.headers);
+    let is_complete = place(&found, limit, &mut amqp.headers);
     if let Some(spelling) = own_spelling(message, framework, &found) {
         amqp.correlation_id = Some(spelling);
     }
@@ -90,6 +95,7 @@ pub(in crate::bridge::translate) fn unpack(
     if let Some(content_type) = dialect.content_type(&found).filter(is_valid).filter(|_| body.needs_content_type) {
         content_type.clone_into(&mut amqp.content_type);
     }
+    is_complete
 }
 
 /// AMQP 1.0 allows only ASCII in a content type.
@@ -123,7 +129,8 @@ fn translate_addresses(
     }
 }
 
-fn place(found: &FrameworkHeaders, limit: u64, headers: &mut Headers) {
+/// Returns whether all headers have a place.
+fn place(found: &FrameworkHeaders, limit: u64, headers: &mut Headers) -> bool {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     let mut room = MAX_HEADER_BYTES.saturating_sub(headers.table_size()).min(limit);
     let mut omitted: i64 = 0;
@@ -140,6 +147,7 @@ fn place(found: &FrameworkHeaders, limit: u64, headers: &mut Headers) {
     if omitted > 0 {
         headers.set(OMITTED, Value::Int(omitted));
     }
+    omitted == 0
 }
 
 fn own_spelling(message: &UserMessage, framework: Framework, found: &FrameworkHeaders) -> Option<String> {

@@ -1,5 +1,6 @@
 //! Performs the state machine's actions, and logs and counts them.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use connector_api::{DeliveryError, Fault, Message, Status};
@@ -116,6 +117,10 @@ impl<'a> ForwarderDriver<'a> {
     /// If a message can be neither published nor set aside, it stays in the queue with those behind it.
     async fn publish(&mut self, messages: Vec<QueuedMessage<DecodedMessage>>) {
         let (route, services) = (self.route, self.services);
+        if route.options.declare {
+            // The connector looks again whenever it reopens a channel, which the forwarder does not always see.
+            route.keeps_expired.store(self.connector.keeps_expired(&route.config.name), Ordering::Relaxed);
+        }
         let mut preparation =
             PublishPreparer::begin(route, services.clock, &services.cpu_pool, self.requests, self.pulled)
                 .await
