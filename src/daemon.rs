@@ -59,6 +59,13 @@ pub enum DaemonError {
         /// The missing part: "identity" or "store".
         what: &'static str,
     },
+    /// The state directory has the marker of a restore.
+    #[error(
+        "a restore is running or was interrupted, so the state in {} is incomplete; run \"mqbridge store restore\" again \
+         with the same backup",
+        .0.display()
+    )]
+    Restoring(PathBuf),
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -126,6 +133,7 @@ pub fn shield_memory() -> io::Result<()> {
 /// Checks that the state directory has the identity and the store that `mqbridge init` creates.
 pub fn require_state(config: &Config) -> Result<(), DaemonError> {
     let state_dir = &config.queue_manager.state_dir;
+    require_finished_restore(state_dir)?;
     let absent = |what| Err(DaemonError::NoState { state_dir: state_dir.clone(), what });
     if !state_dir.join(IDENTITY_FILE).exists() {
         return absent("identity");
@@ -137,14 +145,14 @@ pub fn require_state(config: &Config) -> Result<(), DaemonError> {
     Ok(())
 }
 
+/// Returns the path of the file that exists while a restore is unfinished.
+pub(crate) fn restore_marker(state_dir: &Path) -> PathBuf {
+    state_dir.join(STORE_FILE).with_added_extension(RESTORING)
+}
+
 /// Fails if a restore is unfinished. Otherwise a half-restored state would get a new identity.
 pub(crate) fn require_finished_restore(state_dir: &Path) -> Result<(), DaemonError> {
-    let marker = state_dir.join(STORE_FILE).with_added_extension(RESTORING);
-    if !marker.exists() {
-        return Ok(());
-    }
-    let remedy = format!("run \"mqbridge store restore\" again, or delete {}", marker.display());
-    Err(DaemonError::System { what: "a restore is running or was interrupted", source: io::Error::other(remedy) })
+    if restore_marker(state_dir).exists() { Err(DaemonError::Restoring(state_dir.to_owned())) } else { Ok(()) }
 }
 
 /// The daemon process before it has read its configuration. It already catches SIGHUP, so an early one is deferred

@@ -26,7 +26,7 @@ use crate::config::{
 };
 use crate::daemon::configuration::read;
 use crate::daemon::configuration::references;
-use crate::daemon::{MakeConnector, STORE_FILE, connectors};
+use crate::daemon::{MakeConnector, STORE_FILE, connectors, require_finished_restore};
 use crate::identity::inspect_state;
 use crate::mqqb::wire::QueuePath;
 use crate::store::recovery::{self, Compatibility};
@@ -136,8 +136,12 @@ fn notes_for_several_bridges(config: &Config) -> impl Iterator<Item = String> {
     public.into_iter().chain(decrypting)
 }
 
-/// Reports a pending conversion of the store, or a store format that this version can't read.
+/// Reports an unfinished restore, a pending conversion of the store, or a store format that this version can't read.
 fn inspect_store(config: &Config) -> Option<Problem> {
+    let (file, key) = (config.source_files.first()?.clone(), Some("queue_manager.state_dir".to_owned()));
+    if let Err(error) = require_finished_restore(&config.queue_manager.state_dir) {
+        return Some(Problem { severity: Severity::Error, file, line: None, key, text: error.to_string() });
+    }
     let store = config.queue_manager.state_dir.join(STORE_FILE);
     let (severity, text) = match recovery::compatibility(&store)? {
         Compatibility::Current => return None,
@@ -151,7 +155,6 @@ fn inspect_store(config: &Config) -> Option<Problem> {
         ),
         Compatibility::Unsupported(why) => (Severity::Error, format!("{} can't be opened: {why}", store.display())),
     };
-    let (file, key) = (config.source_files.first()?.clone(), Some("queue_manager.state_dir".to_owned()));
     Some(Problem { severity, file, line: None, key, text })
 }
 

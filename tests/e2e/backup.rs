@@ -270,7 +270,9 @@ fn a_backup_has_keys_secrets_and_added_certificates_and_is_restored_on_an_empty_
 
     fs::remove_dir_all(setup.path().join("state")).unwrap();
     fs::write(&secret, "amqp://rotated").unwrap();
-    assert!(succeeds(&config, &["store", "restore", text(&file)]).contains("rabbit.uri.from-backup"));
+    assert!(
+        succeeds(&config, &["store", "restore", text(&file)]).contains(&format!("did not restore {}", text(&secret)))
+    );
     assert_eq!(fs::read_to_string(&secret).unwrap(), "amqp://rotated");
 }
 

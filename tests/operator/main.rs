@@ -29,5 +29,6 @@ mod receiving;
 mod reference;
 mod remedies;
 mod report;
+mod restore;
 mod route_names;
 mod vectors;

@@ -16,7 +16,7 @@ use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::CommandOutput;
 use crate::config::Config;
 use crate::config::files::{MAX_FILE_SIZE, read_any};
-use crate::daemon::STORE_FILE;
+use crate::daemon::{DaemonError, STORE_FILE, require_finished_restore};
 use crate::identity::{IDENTITY_FILE, IdentityError, read_guid};
 use crate::mqqb::wire::Guid;
 
@@ -57,6 +57,8 @@ enum FirstStartError {
     Write(PathBuf, io::Error),
     #[error(transparent)]
     Identity(#[from] IdentityError),
+    #[error(transparent)]
+    Restoring(#[from] DaemonError),
     #[error("{0}")]
     Create(String),
 }
@@ -94,6 +96,7 @@ fn prepare(config: &Config, record: Option<&Path>, now: Timestamp) -> Result<Com
     if let Some(record) = record.filter(|record| is_inside(record, state_dir)) {
         return Err(FirstStartError::RecordInside(record.to_owned()));
     }
+    require_finished_restore(state_dir)?;
     let created = if exists(&state_dir.join(IDENTITY_FILE))? {
         // A missing key or store stays missing, so that `run --require-state` can report it.
         None

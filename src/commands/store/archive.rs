@@ -157,7 +157,9 @@ pub(super) fn is_backup(path: &Path) -> bool {
 pub(super) struct Backup {
     pub(super) origin: BackupOrigin,
     pub(super) members: Vec<Member>,
-    pub(super) store: io::Take<File>,
+    file: File,
+    store_start: u64,
+    store_size: u64,
 }
 
 impl Backup {
@@ -175,7 +177,33 @@ impl Backup {
             .map_err(|error| StoreCommandError::Refused(format!("the backup {shown} can't be used: {error}")))
     }
 
-    fn read(mut file: File) -> io::Result<Self> {
+    /// Returns a reader for the store. All such readers share one position.
+    pub(super) fn store(&self) -> io::Result<io::Take<File>> {
+        let mut file = self.file.try_clone()?;
+        file.seek(SeekFrom::Start(self.store_start))?;
+        Ok(file.take(self.store_size))
+    }
+
+    /// Returns whether the file at `path` equals the backup's store.
+    pub(super) fn has_same_store(&self, path: &Path) -> io::Result<bool> {
+        const CHUNK: usize = 1 << 20;
+        let other = File::open(path)?;
+        if other.metadata()?.len() != self.store_size {
+            return Ok(false);
+        }
+        let (mut ours, mut theirs) = (vec![0; CHUNK], vec![0; CHUNK]);
+        for offset in (0..self.store_size).step_by(CHUNK) {
+            let length = (self.store_size - offset).min(CHUNK as u64) as usize;
+            self.file.read_exact_at(&mut ours[..length], self.store_start + offset)?;
+            other.read_exact_at(&mut theirs[..length], offset)?;
+            if ours[..length] != theirs[..length] {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn read(file: File) -> io::Result<Self> {
         let damaged = |what: &dyn std::fmt::Debug| io::Error::other(format!("{what:?} is damaged or truncated"));
         let length = file.metadata()?.len();
         let mut archive = Archive::new(&file);
@@ -188,12 +216,11 @@ impl Backup {
                 return Err(damaged(&name));
             }
             if let Some(Manifest { origin, members: missing, .. }) = manifest.take_if(|_| is_store) {
-                let start = entry.raw_file_position();
+                let store_start = entry.raw_file_position();
                 if let Some(name) = missing.keys().next() {
                     return Err(damaged(name));
                 }
-                file.seek(SeekFrom::Start(start))?;
-                return Ok(Self { origin, members, store: file.take(size) });
+                return Ok(Self { origin, members, file, store_start, store_size: size });
             }
             let mut contents = Zeroizing::new(Vec::with_capacity(size as usize));
             entry.read_to_end(&mut contents)?;
@@ -221,7 +248,7 @@ fn read_manifest(text: &[u8]) -> io::Result<Manifest> {
     serde_json::from_value(value).map_err(invalid)
 }
 
-fn digest(contents: &[u8]) -> String {
+pub(super) fn digest(contents: &[u8]) -> String {
     Sha256::digest(contents).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 

@@ -23,7 +23,7 @@ use crate::telemetry::text::counted;
 use crate::version::VERSION;
 
 pub(super) async fn run(path: &Path, args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {
-    let config = load(args, &[Secret::Paths], context)?;
+    let config = load(&args.config.config, &[Secret::Paths], context)?;
     if path == Path::new("-") {
         return Err(StoreCommandError::Refused("a backup can't be written to standard output; name a file".to_owned()));
     }

@@ -6,7 +6,7 @@ pub(super) mod reading;
 mod repair;
 mod restore;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 
@@ -45,8 +45,9 @@ enum StoreCommand {
     Backup(FileArgs),
     /// Restore a backup into an empty state directory
     ///
-    /// The command refuses a state directory that is in use or not empty. It restores the configuration files that are missing.
-    /// Where a file differs from the backup, it stays, and the backup's version is written beside it as NAME.from-backup.
+    /// The command refuses a state directory that is in use or holds another state. If it is interrupted, run it again.
+    /// It restores the whole configuration if this machine has none, or only the package's unchanged main file. Otherwise it
+    /// leaves the configuration alone, and says how to unpack the backup's.
     /// Without a configuration on this machine, --config must name the main file to write, unless the backup is of
     /// /etc/mqbridge/mqbridge.toml.
     #[command(after_help = "Example:\n  mqbridge store restore /var/backups/mqbridge.tar")]
@@ -120,13 +121,13 @@ pub(super) async fn run(args: StoreArgs, context: &mut CommandContext<'_>) -> Ex
 
 /// Finds the state paths even if the configuration has other errors, so that these do not prevent a salvage or a
 /// restore.
-fn locate(args: &JsonArgs, context: &CommandContext<'_>) -> Result<StatePaths, StoreCommandError> {
-    load(args, &[], context)
+fn locate(main: &Path, context: &CommandContext<'_>) -> Result<StatePaths, StoreCommandError> {
+    load(main, &[], context)
         .map(|config| StatePaths::of(&config))
-        .or_else(|failure| StatePaths::read(&args.config.config, context.environment).ok_or(failure))
+        .or_else(|failure| StatePaths::read(main, context.environment).ok_or(failure))
 }
 
-fn load(args: &JsonArgs, secrets: &[Secret<'_>], context: &CommandContext<'_>) -> Result<Config, StoreCommandError> {
-    let settings = config::load_for(&args.config.config, context.environment, secrets);
+fn load(main: &Path, secrets: &[Secret<'_>], context: &CommandContext<'_>) -> Result<Config, StoreCommandError> {
+    let settings = config::load_for(main, context.environment, secrets);
     Ok(settings.map_err(StoreCommandError::Configuration)?.config)
 }

@@ -17,7 +17,7 @@ use crate::store::recovery::{QueueReport, Report, StoreFile};
 use crate::telemetry::text::counted;
 
 pub(super) async fn verify(args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {
-    let state = locate(args, context)?;
+    let state = locate(&args.config.config, context)?;
     let report = read_store(&state, |store, meter| Ok(store.verify(meter)?)).await?;
     let mut said = describe(&state.directory.join(STORE_FILE), &report);
     if !report.is_damaged() {
@@ -28,7 +28,7 @@ pub(super) async fn verify(args: &JsonArgs, context: &CommandContext<'_>) -> Sto
 }
 
 pub(super) async fn salvage(args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {
-    let path = locate(args, context)?.directory.join(STORE_FILE);
+    let path = locate(&args.config.config, context)?.directory.join(STORE_FILE);
     let store = StoreFile::lock(&path).map_err(|error| match error {
         StoreError::InUse { .. } => StoreCommandError::Refused(format!("{error}. Stop the bridge first")),
         error => error.into(),
