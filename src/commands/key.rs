@@ -45,10 +45,11 @@ pub enum KeyCommand {
     /// For the key in the state directory. A running bridge uses the new key after "mqbridge reload".
     #[command(after_help = "Example:\n  mqbridge key rotate --config /etc/mqbridge/mqbridge.toml")]
     Rotate(JsonArgs),
-    /// Take a former key out of use, unless a stored message is encrypted for it
+    /// Take a former key out of use, unless a sender or a stored message needs it
     ///
+    /// A sender needs the key if it has used it within the last hour, and no newer key since. Only a running bridge knows that.
     /// The command leaves a copy in the state directory, which you can restore if a message arrives late. A running bridge
-    /// uses the key until "mqbridge reload". For a key outside the state directory, the command only checks the stored messages.
+    /// uses the key until "mqbridge reload". For a key outside the state directory, the command only makes the checks.
     #[command(after_help = "Examples:\n  mqbridge key retire --former 1\n  mqbridge key retire qm-key.former-1.pem")]
     Retire(RetireArgs),
     /// Replace the certificate with a new one for the current key

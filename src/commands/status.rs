@@ -56,7 +56,7 @@ pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
     }
 }
 
-async fn ask_full_status(socket: &Path) -> Result<FullStatus, ControlError> {
+pub(super) async fn ask_full_status(socket: &Path) -> Result<FullStatus, ControlError> {
     let answer = ask(socket, Request::Status).await?;
     serde_json::from_value(answer).map_err(|_| ControlError::Unknown { socket: socket.display().to_string() })
 }

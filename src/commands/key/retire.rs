@@ -1,15 +1,18 @@
-//! `mqbridge key retire`: takes a former key out of use, unless a stored message needs it. Only `--force` destroys it.
+//! `mqbridge key retire`: takes a former key out of use, unless a sender or a stored message needs it. Only `--force`
+//! destroys it.
 
-use std::collections::BTreeMap;
+use std::io::ErrorKind;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
 use serde_json::json;
 
 use super::RetireArgs;
-use crate::bridge::KeyMatcher;
+use crate::admin::socket::ControlError;
+use crate::bridge::{KeyMatcher, KeyUse};
 use crate::commands::configuration::load_for_keys;
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::CommandOutput;
+use crate::commands::status::ask_full_status;
 use crate::commands::store::StoreCommandError;
 use crate::commands::store::reading::read_store;
 use crate::config::problem::Escaped;
@@ -26,24 +29,18 @@ enum RetireError {
     Rotation(#[from] RotationError),
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    #[error(
-        "the key was not retired, because stored messages are encrypted for it: {}. Let waiting messages be delivered, \
-         replay or purge failed ones, and purge journals. To delete the key and lose these messages, add --force",
-        by_queue(.0)
-    )]
-    Needed(BTreeMap<String, u64>),
+    #[error("the key was not retired, because {}. To delete the key and lose these messages, add --force", .0.join(". Also, "))]
+    Needed(Vec<String>),
+    #[error("the key was not retired, because its senders cannot be checked: {0}. To delete it anyway, add --force")]
+    SendersUnchecked(#[from] ControlError),
     #[error(
         "the key was not retired, because the stored messages cannot be checked: {0}. To delete it anyway, add --force"
     )]
     Unchecked(#[from] StoreCommandError),
-    #[error("no stored message needs the key, but {0}")]
+    #[error("no stored message needs the key, and no sender is using it, but {0}")]
     Configured(RotationError),
     #[error("the runtime can't be started: {0}")]
     Runtime(#[from] std::io::Error),
-}
-
-fn by_queue(counts: &BTreeMap<String, u64>) -> String {
-    counts.iter().map(|(queue, count)| format!("{count} in {}", Escaped(queue))).collect::<Vec<_>>().join(", ")
 }
 
 /// Adds `--force` to the command `key`, whose released arguments have no field for it.
@@ -79,11 +76,11 @@ fn retire(config: &Config, former: &FormerKeySelector, is_forced: bool) -> Resul
     let state = StatePaths::of(config);
     let mut copy = None;
     if !is_forced && let Some(last) = LastCopy::find(&state.directory, &config.keys, former)? {
-        check_store(&last, &state)?;
+        require_unused(&last, &state)?;
         if last.is_configured {
             return Err(RetireError::Configured(RotationError::ConfiguredFormer(last.file)));
         }
-        // Nothing shows whether a sender, the broker or an export still has messages for the key.
+        // Nothing shows whether a silent sender, the broker or an export still has messages for the key.
         copy = Some(last.archive(&state.directory, &mut rand::rng())?);
     }
     let retired = Identity::retire(&state.directory, &config.keys, former)?;
@@ -104,17 +101,46 @@ fn retire(config: &Config, former: &FormerKeySelector, is_forced: bool) -> Resul
     Ok(CommandOutput::new(lines.join("\n") + "\n", json))
 }
 
-/// Fails if a stored message is encrypted for the key.
-fn check_store(last: &LastCopy, state: &StatePaths) -> Result<(), RetireError> {
-    if matches!(state.directory.join(STORE_FILE).try_exists(), Ok(false)) {
-        return Ok(());
-    }
-    let mut matcher = KeyMatcher::new(last.key.clone(), last.others.clone());
-    let check = move || {
-        let count = read_store(state, move |file, meter| Ok(file.count(meter, |frame| matcher.matches(frame))?));
-        let counts = tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(count)?;
-        if counts.is_empty() { Ok(()) } else { Err(RetireError::Needed(counts)) }
+/// Fails if a stored message or a sender needs the key.
+fn require_unused(last: &LastCopy, state: &StatePaths) -> Result<(), RetireError> {
+    let check = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        // The senders come last, because reading the store can take minutes.
+        let uses = [runtime.block_on(use_in_store(last, state))?, runtime.block_on(use_by_senders(last, state))?];
+        let uses: Vec<_> = uses.into_iter().flatten().collect();
+        if uses.is_empty() { Ok(()) } else { Err(RetireError::Needed(uses)) }
     };
     // Programs may call the released `key::run` within a runtime, on whose thread no other can be started.
     std::thread::scope(|scope| scope.spawn(check).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Describes the stored messages that are encrypted for the key, if there are any.
+async fn use_in_store(last: &LastCopy, state: &StatePaths) -> Result<Option<String>, StoreCommandError> {
+    if matches!(state.directory.join(STORE_FILE).try_exists(), Ok(false)) {
+        return Ok(None);
+    }
+    let mut matcher = KeyMatcher::new(last.key.clone(), last.others.clone());
+    let counts = read_store(state, move |file, meter| Ok(file.count(meter, |frame| matcher.matches(frame))?)).await?;
+    let queues: Vec<_> = counts.iter().map(|(queue, count)| format!("{count} in {}", Escaped(queue))).collect();
+    Ok((!queues.is_empty()).then(|| {
+        format!(
+            "stored messages are encrypted for it: {}. Let waiting messages be delivered, replay or purge failed ones, \
+             and purge journals",
+            queues.join(", ")
+        )
+    }))
+}
+
+/// Describes the senders that still use the key, if there are any. Only a running bridge knows them.
+async fn use_by_senders(last: &LastCopy, state: &StatePaths) -> Result<Option<String>, ControlError> {
+    let status = match ask_full_status(&state.socket).await {
+        Err(ControlError::NotRunning { source, .. })
+            if matches!(source.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) =>
+        {
+            return Ok(None);
+        }
+        status => status?,
+    };
+    let fingerprint = last.key.fingerprint().to_string();
+    Ok(status.key_use.iter().find(|key| key.fingerprint == fingerprint).and_then(KeyUse::recent_use))
 }

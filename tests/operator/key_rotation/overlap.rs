@@ -149,7 +149,7 @@ fn each_provider_has_its_own_key_and_status_shows_which_without_showing_any() {
 }
 
 #[test]
-fn the_senders_of_a_former_key_are_shown_and_retiring_it_leaves_them_a_copy() {
+fn a_key_is_retired_only_after_its_senders_have_moved_and_leaves_a_copy() {
     let setup = setup("");
     let bridge = setup.spawn();
     let mut ordinal = 0;
@@ -164,6 +164,14 @@ fn the_senders_of_a_former_key_are_shown_and_retiring_it_leaves_them_a_copy() {
         let shown = done(&setup, &["status", "--keys"]);
         [quick, slow, silent].map(|machine| shown.contains(&format!("127.0.0.1 (machine {machine}), ")))
     };
+    // Stored messages would prevent the retirement too.
+    let purge = || done(&setup, &["queue", "purge", r"private$\orders", "--yes"]);
+    let named_in_refusal = || {
+        purge();
+        let (code, _, error) = run(&setup, &["key", "retire", "--former", "1"]);
+        assert!(code == 1 && error.contains("add --force") && !error.contains("stored messages"), "{error}");
+        [quick, slow, silent].map(|machine| error.contains(&format!("127.0.0.1 (machine {machine}), ")))
+    };
     let old = key(&state(&setup, "qm.pem"));
     let fingerprint = old.public().fingerprint().unwrap();
     assert!(send(quick, &old) && send(slow, &old) && send(silent, &old));
@@ -171,6 +179,7 @@ fn the_senders_of_a_former_key_are_shown_and_retiring_it_leaves_them_a_copy() {
 
     done(&setup, &["key", "rotate"]);
     let new = key(&state(&setup, "qm.pem"));
+    assert_eq!(named_in_refusal(), [true; 3], "the bridge does not have the new key yet");
     let said = done(&setup, &["reload"]);
     assert!(said.contains(&format!("private key {fingerprint}: now a former key\n")), "{said}");
     assert!(!done(&setup, &["reload"]).contains("private key"));
@@ -185,8 +194,12 @@ fn the_senders_of_a_former_key_are_shown_and_retiring_it_leaves_them_a_copy() {
     assert_eq!(bridge.count("former_key_used"), 1);
     assert_eq!(bridge.wait_for_event("former_key_used")["sender"], format!("127.0.0.1 (machine {slow})"));
 
-    done(&setup, &["queue", "purge", r"private$\orders", "--yes"]);
-    assert!(send(quick, &new));
+    assert_eq!(named_in_refusal(), [false, true, true]);
+    done(&setup, &["reload"]);
+    assert!(send(slow, &old), "the key still decrypts");
+
+    purge();
+    assert!(send(slow, &new) && send(silent, &new));
     let copy = format!("qm-key.retired-{fingerprint}.pem");
     assert!(done(&setup, &["key", "retire", "--former", "1"]).contains(&copy));
     assert_eq!(super::mode(&state(&setup, &copy)), 0o600);
