@@ -226,7 +226,7 @@ fn the_new_reader_of_the_migration_guide_declares_its_queue_before_or_after_the_
     for (route, is_reader_first) in routes.into_iter().flat_map(|route| [(route, false), (route, true)]) {
         let queue = unique("reader");
         let route = route.replace("orders-copy", "orders").replace("\"orders\"", &format!("\"{queue}\""));
-        let setup = Setup::with_broker(&uri, "", &[("orders", &route.replace("transactional = true", ""))]);
+        let setup = Setup::with_broker(&uri, "", &[("orders", &route)]);
         let declare = || {
             runtime.block_on(async { declare_durable(&connection.create_channel().await.unwrap(), &queue, &[]).await });
         };

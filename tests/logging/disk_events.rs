@@ -85,7 +85,7 @@ impl Medium for SelectiveDisk {
 #[tokio::test]
 async fn a_final_acknowledgment_and_a_trace_report_that_get_no_queue_are_logged() {
     let (log, disk) = (EventLog::capture(), MemoryDisk::new());
-    let setup = Setup::new("", &[orders("", "")]);
+    let setup = Setup::new("", &[orders("transactional = false", "")]);
     setup.system.disconnect("away");
     let running = setup.start_on(store_on(&disk)).await;
     // The first refusal creates the queue for refused messages.

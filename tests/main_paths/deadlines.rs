@@ -24,13 +24,15 @@ fn a_message_that_asks_for_dead_letters_has_an_expiration_only_in_a_queue_that_i
     let mut expiring = || {
         let bridge = setup.spawn();
         bridge.wait_for_event("ready");
+        // RabbitMQ 3.10 fails on a channel that has consumed from an earlier queue of the same name and another type.
+        let consumer = runtime.block_on(Publisher::connect(&uri));
         let found = [("existing", &existing), ("created", &created)].map(|(name, queue)| {
             ordinal += 1;
             let mut order = message(name, ordinal);
             order.user.time_to_be_received = 3600;
             order.user.flags |= UserHeader::NEGATIVE_SOURCE_JOURNAL;
             deliver(bridge.address, &[order]);
-            let received = runtime.block_on(client.take(queue, 1)).remove(0);
+            let received = runtime.block_on(consumer.take(queue, 1)).remove(0);
             assert_eq!(received.ordinal(), ordinal);
             let expires = received.0.properties.expiration().is_some();
             assert_eq!(received.number("msmq-deadline").is_none(), expires);

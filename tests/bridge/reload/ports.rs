@@ -48,7 +48,8 @@ async fn the_ports_close_during_a_broker_outage_and_reopen_once_they_are_free() 
     send(&mut dialed, "orders", [1]).await;
 
     setup.system.disconnect("the cluster is away");
-    dialed.send(SendToken(0), sender::encoded(&sender::message("orders", 2)), true).unwrap();
+    let second = sender::encoded(&sender::message("orders", 2));
+    dialed.send(SendToken(0), second.clone(), true).unwrap();
     assert!(timeout(TIMEOUT, dialed.acknowledged()).await.unwrap().is_err(), "closed, and nothing acknowledged");
     closed_because(&running, CUT_OFF).await;
     testkit::wait_until_closed(running.address).unwrap();
@@ -60,7 +61,8 @@ async fn the_ports_close_during_a_broker_outage_and_reopen_once_they_are_free() 
     drop(other_program);
     until("it is ready", || running.bridge.view().report().not_ready.is_empty()).await;
     assert!(answers_ping(ping, TIMEOUT).await);
-    send(&mut sender::connect(running.address).await.unwrap(), "orders", [2, 3]).await;
+    let packets = [(second, true), (sender::encoded(&sender::message("orders", 3)), true)];
+    sender::send_all(&mut sender::connect(running.address).await.unwrap(), &packets).await.unwrap();
     assert_eq!(setup.arrived("orders"), [1, 2, 3]);
 }
 

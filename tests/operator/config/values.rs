@@ -257,12 +257,12 @@ queue manager bridge01, also named bridge01.corp.example, 10.1.2.3
 connector rabbit: AMQP 0-9-1 at amqp://127.0.0.1:5672/%2f, heartbeat 20s
 route orders: DIRECT=OS:bridge01\\private$\\Orders
   to rabbit, exchange \"orders\", routing key \"{queue}\"
-  accepts non-transactional messages from everyone, signed or not, encrypted or not
+  accepts messages of either kind from everyone, signed or not, encrypted or not
   non-transparent: signatures are verified and bodies are decrypted
   holds at most 1 GiB, then sessions are closed; 512 in flight
   acknowledges a message when the broker has confirmed it or it is on this disk
   what can't be published fails, and goes to the sub-queue \"failed\"
-  unroutable messages: tried again; extensions over 64 KiB are left out
+  unroutable messages: tried again; extensions over 64 KiB fail
 route replies: queue \"replies\" of rabbit to DIRECT=OS:win01\\private$\\Replies
   sends express or recoverable, as each message specifies, with 4d to reach its queue
   what can't be delivered is dropped
