@@ -14,6 +14,8 @@ pub struct OwnNames {
     name: String,
     names: HashMap<String, OwnName>,
     addresses: HashMap<IpAddr, OwnName>,
+    /// The same addresses, in the order of the configuration.
+    listed: Vec<IpAddr>,
 }
 
 /// Why a name refers to this machine.
@@ -44,13 +46,15 @@ impl fmt::Display for OwnName {
 impl OwnNames {
     /// Creates the set from `name` and `accept_as`. `localhost`, `.` and loopback addresses are always included.
     pub fn new<'a>(name: &'a str, accept_as: impl IntoIterator<Item = &'a str>) -> Self {
-        let mut own = Self { name: name.to_lowercase(), names: HashMap::new(), addresses: HashMap::new() };
+        let (names, addresses, listed) = Default::default();
+        let mut own = Self { name: name.to_lowercase(), names, addresses, listed };
         let local = ["localhost", "."].map(|name| (name, OwnName::Local));
         let others = accept_as.into_iter().map(|name| (name, OwnName::AcceptAs));
         for (called, why) in std::iter::once((name, OwnName::Configured)).chain(local).chain(others) {
             match address(called) {
                 Some(address) => {
                     own.addresses.entry(address).or_insert(why);
+                    own.listed.push(address);
                 }
                 None => {
                     own.names.entry(called.to_lowercase()).or_insert(why);
@@ -63,6 +67,11 @@ impl OwnNames {
     /// Returns `queue_manager.name` in lower case.
     pub(crate) fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Returns the addresses among the configured names.
+    pub(crate) fn addresses(&self) -> &[IpAddr] {
+        &self.listed
     }
 
     /// Returns whether a direct name refers to this machine. `called`, the address that the sender connected to, always

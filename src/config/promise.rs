@@ -53,6 +53,9 @@ enum Risk {
     RouteChanged,
     Express,
     Refusal,
+    /// The part of [`Self::Refusal`] that remains if the route checks the arrival of its messages.
+    #[serde(rename = "refusal")]
+    WithheldRefusal,
     Discarded,
     BrokerDiscards,
     BrokerExpiry,
@@ -102,8 +105,15 @@ impl Risk {
             Self::DestinationMoved => "the name in to.queue moves to another machine while it is in transit",
             Self::RouteChanged => "the route changes while it is in transit",
             Self::Express if direction == Direction::FromMsmq => "it is express and the broker restarts",
+            Self::Express if direction == Direction::ToMsmq(None) => {
+                "its publisher sets delivery mode 1 and Windows restarts"
+            }
             Self::Express => "it is express and Windows restarts",
             Self::Refusal => "Windows refuses it, or its time limit ends there",
+            Self::WithheldRefusal => {
+                "its time limit ends on Windows, or Windows refuses it in silence, either between two answers or for so \
+                 long that its copy is dropped"
+            }
             Self::Discarded => "the route's settings discard it",
             Self::BrokerDiscards => "a limit of the broker's queue discards it",
             Self::BrokerExpiry => "its time limit ends in a queue of the broker that keeps no dead letters",
@@ -181,7 +191,7 @@ impl ReturnRoute {
                 broker.has_delivery_limit == Some(true),
             ),
             (
-                "With to.delivery = \"transactional\", Windows would report refusals and drop redeliveries.",
+                "With to.delivery = \"transactional\", Windows would report every refusal and drop redeliveries.",
                 !is_transactional,
             ),
             (USE_CONFIRMED, !has_ledger && self.to.queue != Destination::ReplyTo),
@@ -191,7 +201,8 @@ impl ReturnRoute {
             direction: Direction::ToMsmq(self.to.delivery),
             loss: selected(&[
                 (Risk::DiskLost, uses_disk),
-                (Risk::Refusal, !is_transactional),
+                (Risk::Refusal, !is_transactional && !self.checks_arrival()),
+                (Risk::WithheldRefusal, self.checks_arrival()),
                 (Risk::Express, matches!(self.to.delivery, None | Some(Delivery::Express))),
                 (Risk::EqualMessages, true),
                 (Risk::ReusedId, !is_transactional && options.keep_message_id),

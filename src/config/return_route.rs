@@ -39,6 +39,11 @@ impl ReturnRoute {
     pub const fn signs(&self) -> bool {
         matches!(self.protection, Protection::Own { sign: Some(_), .. })
     }
+
+    /// Returns whether the bridge checks the arrival of all its messages, which excludes signed ones.
+    pub(super) const fn checks_arrival(&self) -> bool {
+        self.to.checks_arrival && matches!(self.protection, Protection::Own { sign: None, .. })
+    }
 }
 
 /// `[security]` of a route from AMQP.
@@ -70,10 +75,11 @@ pub struct AmqpSource {
 
 /// `[to]` of a route to MSMQ.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent keys")]
 pub struct MsmqTarget {
     /// The destination queue.
     pub queue: Destination,
-    /// The delivery mode; if `None`, that of the broker's message.
+    /// The delivery mode; if `None`, recoverable unless the broker's message is transient.
     pub delivery: Option<Delivery>,
     /// How long a message may take to reach its queue; `None` for no limit.
     pub time_to_reach_queue: Option<Duration>,
@@ -89,6 +95,8 @@ pub struct MsmqTarget {
     pub dead_letter: bool,
     /// The acknowledgment messages to request.
     pub acknowledgments: AckWanted,
+    /// Whether the bridge asks Windows on its own account if messages reach their queue, and keeps copies until it knows.
+    pub checks_arrival: bool,
     /// Whether properties that MSMQ has no field for go into the extension.
     pub carry_headers: bool,
     /// The framework format in which headers are written to the extension.
@@ -359,6 +367,7 @@ fn read_to_msmq(
         to.error("pack", pack.line, text.to_owned());
     }
     let reach_and_receive = to.choices("ack", &[("reach", true), ("receive", false)]).unwrap_or_default();
+    let checks_arrival = !is_transactional && !to.has("ack");
     let quota = to.size("quota", 1 << 20..=1 << 50).map_or(1 << 30, |size| size.value);
     to.finish();
     Some(MsmqTarget {
@@ -374,6 +383,7 @@ fn read_to_msmq(
             reach: reach_and_receive.iter().any(|wanted| wanted.value),
             receive: reach_and_receive.iter().any(|wanted| !wanted.value),
         },
+        checks_arrival,
         carry_headers,
         pack: pack.map(|pack| pack.value),
         quota,

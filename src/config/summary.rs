@@ -312,7 +312,7 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
         Some(Delivery::Express) => "express",
         Some(Delivery::Recoverable) => "recoverable",
         Some(Delivery::Transactional) => "transactional",
-        None => "express or recoverable, as each message specifies",
+        None => "recoverable unless a message is published as transient",
     };
     write!(f, "  sends {delivery}")?;
     for (limit, aim) in [(to.time_to_reach_queue, "reach its queue"), (to.time_to_be_received, "be received")] {
@@ -321,8 +321,8 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
         }
     }
     f.write_str(match (to.dead_letter, options.keep_expired) {
-        (true, _) => "\n  what can't be delivered becomes a failed message\n",
-        (false, true) => "\n  what expires on the bridge becomes a failed message\n",
+        (false, true) if !route.checks_arrival() => "\n  what expires on the bridge becomes a failed message\n",
+        (true, _) | (false, true) => "\n  what can't be delivered becomes a failed message\n",
         (false, false) => "\n  what can't be delivered is dropped\n",
     })?;
     if !options.keep_message_id {

@@ -360,7 +360,9 @@ pub(super) fn apply(
             Request::RemoveMatching { queues, positions, test, .. } => {
                 RequestOutcome::Matched(batch.remove_matching(transaction, queues, positions, test)?)
             }
-            Request::Shift { from, positions, to, .. } => RequestOutcome::Shifted(batch.shift(*from, positions, *to)?),
+            Request::Shift { from, positions, to, marks, .. } => {
+                RequestOutcome::Shifted(batch.shift(*from, positions, *to, marks)?)
+            }
             Request::BeginEpoch { now, .. } => RequestOutcome::Lives(batch.begin_life(*now)?),
             Request::TakeOrdinals { from, count, .. } => {
                 RequestOutcome::TakeOrdinals(batch.writer_state.take_ordinals(*from, *count))

@@ -30,7 +30,15 @@ pub struct Reader {
     /// Whether the last read reached the end of the queue.
     drained: bool,
     following: Following,
-    has_frames: bool,
+    frames: Frames,
+}
+
+/// How much of each frame on disk is read.
+#[derive(Clone, Copy, Debug)]
+enum Frames {
+    Whole,
+    Headers,
+    Skipped,
 }
 
 /// A message with its route, for which the released [`StoredMessage`] has no field.
@@ -62,13 +70,18 @@ impl Reader {
             last: u64::MAX,
             drained: false,
             following: Following::Never,
-            has_frames: true,
+            frames: Frames::Whole,
         }
     }
 
     /// Leaves the frames of messages on disk empty, which saves reading and checking them.
     pub(crate) const fn skip_frames(&mut self) {
-        self.has_frames = false;
+        self.frames = Frames::Skipped;
+    }
+
+    /// Reads only the start of each frame on disk, with at least the fixed headers. No checksum covers that part alone.
+    pub(crate) const fn read_only_headers(&mut self) {
+        self.frames = Frames::Headers;
     }
 
     /// Makes [`Reader::read`] take new messages from memory while it keeps up. For one reader of a queue at a time.
@@ -152,7 +165,7 @@ impl Reader {
             repeated_below: self.shared.repeated_below,
             read_below: self.read_below,
             last: self.last,
-            has_frames: self.has_frames,
+            frames: self.frames,
             messages: Vec::new(),
             routes: None,
             limit: limit.max(1),
@@ -244,7 +257,7 @@ struct ReadState {
     repeated_below: u64,
     read_below: [u64; schema::LOWEST as usize + 1],
     last: u64,
-    has_frames: bool,
+    frames: Frames,
     messages: Vec<StoredMessage>,
     /// The routes of the messages, if the caller wants them.
     routes: Option<BTreeMap<Position, String>>,
@@ -344,7 +357,11 @@ impl ReadState {
                     if let (Some(routes), Some(route)) = (&mut self.routes, row.route) {
                         routes.insert(position, route.to_owned());
                     }
-                    let frame = if self.has_frames { read_frame(transaction, &row)? } else { Bytes::new() };
+                    let frame = match self.frames {
+                        Frames::Whole => read_frame(transaction, &row)?,
+                        Frames::Headers => read_start(transaction, &row)?,
+                        Frames::Skipped => Bytes::new(),
+                    };
                     with_frame(&row, position, self.repeated_below, frame)
                 });
                 match read {
@@ -413,6 +430,15 @@ pub(super) fn read_message(
 ) -> Result<StoredMessage, ReadFailure> {
     let row = Row::decode(key, value).map_err(ReadFailure::Row)?;
     with_frame(&row, schema::position_of(key), repeated_below, read_frame(transaction, &row)?)
+}
+
+fn read_start(transaction: &ReadTransaction, row: &Row<'_>) -> Result<Bytes, ReadFailure> {
+    if row.head.slices == 0 {
+        return Ok(Bytes::copy_from_slice(row.inline));
+    }
+    let slices = transaction.open_table(schema::SLICES)?;
+    let first = slices.get(&schema::slice_key(row.head.body, 0))?;
+    Ok(Bytes::copy_from_slice(first.ok_or(ReadFailure::Row("a slice of the frame is missing"))?.value()))
 }
 
 /// Reassembles a frame from its row and slices, and verifies its length and checksum.

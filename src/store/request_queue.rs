@@ -118,6 +118,8 @@ pub(super) enum Request {
         from: QueueId,
         positions: Vec<Position>,
         to: QueueId,
+        /// The bits to add to the marks of some of them.
+        marks: Vec<(Position, u8)>,
         done: CompletionCallback<Result<(), StoreError>>,
     },
     BeginEpoch {

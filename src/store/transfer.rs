@@ -134,8 +134,19 @@ impl Store {
         positions: Vec<Position>,
         to: QueueId,
     ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
+        self.shift_marking(from, positions, to, Vec::new())
+    }
+
+    /// Like [`Store::shift_all`], and adds bits to the marks of a few of the messages. The queues may be the same.
+    pub(crate) fn shift_marking(
+        &self,
+        from: QueueId,
+        positions: Vec<Position>,
+        to: QueueId,
+        marks: Vec<(Position, u8)>,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
         let (done, outcome) = answer();
-        self.writer.shared.push(Request::Shift { from, positions, to, done });
+        self.writer.shared.push(Request::Shift { from, positions, to, marks, done });
         async move { outcome.await? }
     }
 

@@ -1,9 +1,9 @@
-//! A route from MSMQ that has only the required keys loses nothing.
+//! A route that has only the required keys loses nothing.
 
 use bytes::Bytes;
 use connector_api::{IncomingMessage, Message, Value};
 use mqbridge::mqqb::wire::{
-    AckRequest, AddressList, BaseHeader, ListName, MultiQueueHeader, UserHeader, UserMessage, WideText,
+    AckRequest, AddressList, BaseHeader, DeliveryMode, ListName, MultiQueueHeader, UserHeader, UserMessage, WideText,
 };
 use mqbridge::security::{Authenticity, ClearBody, SignatureVersion};
 use test_support::machine::FakeQueueManager;
@@ -135,6 +135,28 @@ async fn a_signature_outlasts_a_relay_with_a_deadline_and_a_long_list_of_queues(
     assert!(received.user.time_to_be_received <= HOUR);
     let mut body = ClearBody::of(&received).unwrap();
     assert!(Authenticity::of(&received, &mut body, &ANY_HASH).unwrap().proof().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_signed_message_keeps_its_delivery_mode_and_gets_no_administration_queue() {
+    let mut machine = FakeQueueManager::new("win01");
+    machine.switch_on().await;
+    let setup = Setup::new("", &[orders("", TRANSPARENT), ("back", route(&machine.queue("orders"), "", TRANSPARENT))]);
+    setup.know(&[&machine]);
+    let running = setup.start().await;
+    for (count, mode) in [(1, DeliveryMode::Recoverable), (2, DeliveryMode::Express)] {
+        let mut sent = UserMessage { delivery: mode.clone(), ..message(count as u32) };
+        sent.multi_queue = Some(MultiQueueHeader::default());
+        vectors::sign(&mut sent, SignatureVersion::V3);
+        // A session acknowledges an express message late, unless a recoverable one follows.
+        send(&running, [sent, message(100 + count as u32)]).await;
+        let published = arrived(&setup.system, 2 * count).await.remove(2 * count - 2);
+        setup.system.put("out", IncomingMessage { durable: false, ..delivery(&published) });
+        let received = machine.wait_for(count).await.remove(count - 1);
+        assert_eq!((&received.delivery, received.admin_queue()), (&mode, None));
+        let mut body = ClearBody::of(&received).unwrap();
+        assert!(Authenticity::of(&received, &mut body, &ANY_HASH).unwrap().proof().is_some());
+    }
 }
 
 #[tokio::test]

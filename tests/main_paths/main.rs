@@ -4,6 +4,7 @@
 
 mod crash_recovery;
 mod deadlines;
+mod delivery_mode;
 mod expiry;
 #[path = "../harness/mod.rs"]
 mod harness;

@@ -7,6 +7,7 @@ use lapin::types::{AMQPValue, FieldTable, ShortString};
 
 use crate::large_properties;
 
+const TRANSIENT: u8 = 1;
 const PERSISTENT: u8 = 2;
 
 /// Converts a delivery. Recursion into tables is safe: [`SanitizedStream`](crate::sanitize::SanitizedStream) has limited their depth
@@ -22,6 +23,7 @@ pub(crate) fn incoming(delivery: Delivery) -> IncomingMessage {
         timestamp: *properties.timestamp(),
         priority: *properties.priority(),
         durable: *properties.delivery_mode() == Some(PERSISTENT),
+        is_transient: *properties.delivery_mode() == Some(TRANSIENT),
         expiration: properties.expiration().as_ref().and_then(|time| time.as_str().parse().ok()),
         content_type: text(properties.content_type().as_ref()),
         content_encoding: text(properties.content_encoding().as_ref()),
@@ -94,6 +96,14 @@ mod tests {
         assert!(!with(BasicProperties::default()).durable);
         for (mode, durable) in [(0, false), (1, false), (2, true), (3, false)] {
             assert_eq!(with(BasicProperties::default().with_delivery_mode(mode)).durable, durable, "{mode}");
+        }
+    }
+
+    #[test]
+    fn only_delivery_mode_1_is_transient() {
+        assert!(!with(BasicProperties::default()).is_transient);
+        for (mode, is_transient) in [(0, false), (1, true), (2, false), (3, false)] {
+            assert_eq!(with(BasicProperties::default().with_delivery_mode(mode)).is_transient, is_transient, "{mode}");
         }
     }
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use connector_api::{Address, Headers, IncomingMessage, MAX_DEPTH, MAX_VALUES, Value};
 
-use crate::encode::{LABEL, NESTED, TRANSACTION, TRANSACTION_PARTS};
+use crate::encode::{LABEL, NESTED, TRANSACTION, TRANSACTION_PARTS, TRANSIENT};
 use crate::encoded_value::{EncodedValue, Section, big_endian, code};
 use crate::message_form::expiry::ExpiryFields;
 use crate::message_form::ids::{self, ID_TYPE};
@@ -143,6 +143,8 @@ fn annotations<'a>(
             ("x-exchange", Some(text)) => text.clone_into(&mut message.address.exchange),
             ("x-routing-key", Some(text)) => text.clone_into(&mut message.address.routing_key),
             ("x-basic-type", Some(text)) => message.kind = Some(text.to_owned()),
+            // The header cannot show this: clients and RabbitMQ also write `durable = false` where no mode was chosen.
+            ("x-basic-delivery-mode", _) => message.is_transient = item.unsigned() == Some(TRANSIENT.into()),
             (DEATHS, _) => headers.push((name, item)),
             _ if name.starts_with("x-opt-") || name.starts_with("x-basic-") => {}
             _ => headers.push((name, item)),

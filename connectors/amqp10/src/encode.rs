@@ -22,7 +22,7 @@ pub(crate) const TRANSACTION_PARTS: [(&str, &str); 3] =
     [("index", "msmq-transaction-index"), ("first", "msmq-transaction-first"), ("last", "msmq-transaction-last")];
 /// The annotation that carries headers whose types are not allowed in application properties.
 pub(crate) const NESTED: &str = "x-opt-mqbridge-headers";
-const TRANSIENT: u8 = 1;
+pub(crate) const TRANSIENT: u8 = 1;
 const JMS_BYTES_MESSAGE: u8 = 3;
 
 pub(crate) fn sections(message: &Message, to: &str, form: MessageForm) -> Result<Bytes, DeliveryError> {

@@ -23,6 +23,8 @@ pub struct IncomingMessage {
     pub priority: Option<u8>,
     /// Whether the message survives a broker restart.
     pub durable: bool,
+    /// Whether its publisher has stated the transient delivery mode. Many clients state no mode at all.
+    pub is_transient: bool,
     /// The time to live in milliseconds, counted from its arrival at the broker. `None` if absent or not a number.
     pub expiration: Option<u64>,
     /// MIME type of the body.
@@ -63,6 +65,7 @@ impl IncomingMessage {
             timestamp: None,
             priority: None,
             durable: true,
+            is_transient: false,
             expiration: None,
             content_type: None,
             content_encoding: None,

@@ -11,7 +11,7 @@ use crate::bridge::services::live::Reloadable;
 use crate::config::own_names::OwnNames;
 use crate::config::queue_name::is_destination;
 use crate::config::{Accepts, Expiry, Privacy, QueueManagerConfig};
-use crate::mqqb::wire::{BaseHeader, FormatName, Guid, QueuePath, UserMessage};
+use crate::mqqb::wire::{BaseHeader, DirectName, FormatName, Guid, QueuePath, UserMessage};
 
 /// Admission checks for incoming messages: the queue must be known and of the right kind, and the message must not be
 /// expired, too large or of an unsupported type (MS-MQQB 3.1.5.8.2, 3.1.5.8.5, 3.1.7.1.2).
@@ -244,12 +244,11 @@ impl Admission {
         self.routes().reply_queue(connector, self.names().name())
     }
 
-    /// Returns whether `name` is this machine's administration queue for acknowledgments of sent messages.
+    /// Returns whether `name` is one of this machine's administration queues for acknowledgments of sent messages.
     pub fn is_acks(&self, name: &FormatName, called: IpAddr) -> bool {
         match name {
             FormatName::Direct(direct) => {
-                self.names.now().mean(direct, called)
-                    && matches!(&direct.queue, QueuePath::Private { name, suffix: None } if name.eq_ignore_ascii_case(ACKS))
+                self.names.now().mean(direct, called) && [ACKS, ARRIVAL_ACKS].iter().any(|it| is_private(direct, it))
             }
             _ => false,
         }
@@ -273,8 +272,15 @@ impl Admission {
     }
 }
 
-/// Name of the private queue that receives acknowledgments for messages sent by the bridge.
+/// The private queue that receives the acknowledgments of `to.ack`. A route can forward them.
 pub(crate) const ACKS: &str = "acks";
+/// The private queue that receives the acknowledgments that the bridge asks for on its own account.
+pub(crate) const ARRIVAL_ACKS: &str = "acks_arrival";
+
+/// Returns whether a direct name has this private queue, on whichever machine.
+pub(crate) fn is_private(direct: &DirectName, queue: &str) -> bool {
+    matches!(&direct.queue, QueuePath::Private { name, suffix: None } if name.eq_ignore_ascii_case(queue))
+}
 
 /// `Flags.RC` has a valid range up to 0x1D.
 const MAX_HOPS: u8 = 0x1D;

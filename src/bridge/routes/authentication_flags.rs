@@ -1,3 +1,4 @@
+use crate::mqqb::wire::UserMessage;
 use crate::security::{Authenticity, SenderIdentity, SignatureVersion};
 
 /// The authentication result of a message at arrival. It is stored with the message, because the directory may change
@@ -20,8 +21,6 @@ impl AuthenticationFlags {
     const VERSION_SHIFT: u32 = 2;
     /// Reuses the bit: `AUTHENTICATED` never occurs without a signature version.
     const SIGNATURE_UNREAD: u8 = Self::AUTHENTICATED;
-    /// In an outgoing queue: keep the message as a dead letter if it expires. Unambiguous, as it names no signature version.
-    pub(crate) const KEEP_EXPIRED: u8 = Self::CERTIFICATE_VERIFIED;
 
     /// Derives the marks from the results of the signature and owner checks.
     pub(crate) fn of(authenticity: &Authenticity, owner: &SenderIdentity) -> Self {
@@ -55,11 +54,13 @@ impl AuthenticationFlags {
         bits
     }
 
-    /// Decodes the marks from their stored bits.
-    pub(crate) fn from_bits(bits: u8) -> Self {
-        if bits == Self::KEEP_EXPIRED {
-            return Self::default();
-        }
+    /// Decodes the stored marks of a message. An operator can move a message for Windows to a route, with its
+    /// `OutgoingMarks`. Those claim a signature version only for an unsigned message.
+    pub(crate) fn of_stored(message: &UserMessage, bits: u8) -> Self {
+        if message.is_signed() && bits != Self::CERTIFICATE_VERIFIED { Self::from_bits(bits) } else { Self::default() }
+    }
+
+    fn from_bits(bits: u8) -> Self {
         if bits == Self::SIGNATURE_UNREAD {
             return Self { signature_unread: true, ..Self::default() };
         }
@@ -81,13 +82,25 @@ impl AuthenticationFlags {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bridge::routes::outgoing_marks::OutgoingMarks;
+    use crate::mqqb::wire::{Guid, MessageId, QueueField, SecurityHeader, SecurityItem};
 
     #[test]
     fn flags_round_trip_through_four_bits() {
-        assert_eq!(AuthenticationFlags::from_bits(AuthenticationFlags::KEEP_EXPIRED), AuthenticationFlags::default());
-        for bits in (0..16).filter(|bits| *bits != AuthenticationFlags::KEEP_EXPIRED) {
-            let marks = AuthenticationFlags::from_bits(bits);
-            assert_eq!(marks.to_bits(), bits);
+        for bits in 0..16 {
+            assert_eq!(AuthenticationFlags::from_bits(bits).to_bits(), bits);
         }
+    }
+
+    #[test]
+    fn the_marks_of_an_outgoing_message_prove_nothing() {
+        let id = MessageId { source: Guid::NULL, ordinal: 1 };
+        let mut message = UserMessage::new(id, 0, Guid::NULL, QueueField::PrivateOnDestination(1));
+        let checked = OutgoingMarks { keeps_failed: true, checks_arrival: true, is_request: true };
+        assert_eq!(AuthenticationFlags::of_stored(&message, checked.to_bits()), AuthenticationFlags::default());
+        let signature = SecurityItem::new(vec![1; 128].into());
+        message.security = Some(SecurityHeader { signature, ..SecurityHeader::default() });
+        let signed = OutgoingMarks { keeps_failed: true, ..OutgoingMarks::default() };
+        assert_eq!(AuthenticationFlags::of_stored(&message, signed.to_bits()), AuthenticationFlags::default());
     }
 }

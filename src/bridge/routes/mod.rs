@@ -9,6 +9,7 @@ pub(super) mod foreign;
 pub(super) mod misaddressed;
 mod mode;
 pub(crate) mod order_gate;
+pub(super) mod outgoing_marks;
 pub(super) mod pace;
 mod policies;
 pub(super) mod redaction;

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use connector_api::QueueDeclaration;
 
-use super::authentication_flags::AuthenticationFlags;
+use super::outgoing_marks::{OutgoingMarks, may_check_arrival};
 use super::sharing::SharingState;
 use crate::config::{
     Acknowledge, BodyWriting, Delivery, Destination, Options, PriorityRule, ReplyOptions, ReturnOptions, ReturnRoute,
     SigningOptions,
 };
+use crate::mqqb::wire::UserMessage;
 use crate::telemetry::RouteCounters;
 
 /// The runtime state of a route from a broker to MSMQ.
@@ -90,9 +91,10 @@ impl ReturnEntry {
         self.options.keep_message_id
     }
 
-    /// Returns the marks of the route's stored messages: whether one that expires on the bridge becomes a dead letter.
-    pub(crate) const fn marks(&self) -> u8 {
-        if self.options.keep_expired { AuthenticationFlags::KEEP_EXPIRED } else { 0 }
+    /// Returns the marks that a message of this route is stored with.
+    pub(crate) fn marks(&self, message: &UserMessage) -> OutgoingMarks {
+        let checks_arrival = self.config.to.checks_arrival && may_check_arrival(message);
+        OutgoingMarks { keeps_failed: self.options.keep_expired, checks_arrival, is_request: false }
     }
 
     /// `to.translate_addresses`.

@@ -1,11 +1,13 @@
 //! Builds a bridge from the lowest layer up, and starts its tasks.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use connector_api::Connector;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::reload::Reloader;
@@ -45,6 +47,7 @@ use crate::bridge::to_msmq::consuming::task::ConsumerFactory;
 use crate::bridge::to_msmq::preparing::PreparerParts;
 use crate::bridge::to_msmq::sending::{SenderContext, SenderTasks};
 use crate::bridge::tracking::acks::Acknowledger;
+use crate::bridge::tracking::acks::arrival::ArrivalChecks;
 use crate::bridge::tracking::acks::received::AckReceiver;
 use crate::bridge::tracking::acks::takeovers::Takeovers;
 use crate::bridge::tracking::deliveries::Deliveries;
@@ -231,6 +234,7 @@ struct QueueLayer {
     deliveries: Deliveries,
     requests: Requests,
     outgoing: OutgoingQueues,
+    arrival: Arc<ArrivalChecks>,
     acknowledger: Acknowledger,
 }
 
@@ -253,6 +257,17 @@ impl QueueLayer {
         background.spawn(rollback_task);
         background.spawn(tracker_task);
         let (outgoing, opened) = OutgoingQueues::open(services, Arc::clone(&routing.admission), rollback.epochs());
+        let arrival = Arc::new(ArrivalChecks {
+            services: Arc::clone(services),
+            outgoing: outgoing.clone(),
+            admission: Arc::clone(&routing.admission),
+            system_queues: system_queues.clone(),
+            deliveries: deliveries.clone(),
+            listen: config.queue_manager.listen.iter().map(SocketAddr::ip).collect(),
+            has_kept: Notify::new(),
+        });
+        arrival.load().await?;
+        background.spawn(Arc::clone(&arrival).run(switches.drain.1.clone()));
         let acknowledger = Acknowledger {
             admission: Arc::clone(&routing.admission),
             outgoing: outgoing.clone(),
@@ -263,7 +278,17 @@ impl QueueLayer {
         };
         let refused_quota = options.refused_quota(store.quota());
         Ok((
-            Self { rollback, dead_letters, refused_quota, system_queues, deliveries, requests, outgoing, acknowledger },
+            Self {
+                rollback,
+                dead_letters,
+                refused_quota,
+                system_queues,
+                deliveries,
+                requests,
+                outgoing,
+                arrival,
+                acknowledger,
+            },
             opened,
         ))
     }
@@ -279,6 +304,7 @@ impl QueueLayer {
             deliveries: self.deliveries.clone(),
             balances: services.balances.clone(),
             takeovers: Takeovers::default(),
+            arrival: Arc::clone(&self.arrival),
             tasks: Mutex::default(),
         })
     }
@@ -311,6 +337,7 @@ impl QueueLayer {
             system_queues: self.system_queues.clone(),
             epochs: self.rollback.epochs(),
             deliveries: self.deliveries.clone(),
+            arrival: Arc::clone(&self.arrival),
             acknowledger: self.acknowledger.clone(),
             drain: switches.drain.1.clone(),
             close: switches.close.1.clone(),

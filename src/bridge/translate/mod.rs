@@ -27,9 +27,9 @@ pub(super) use self::reply::address_reply;
 pub(super) use self::signed_headers::{Invalidation, why_invalidated};
 pub(super) use self::to_amqp::{DestinationText, QueueTime, example_to_amqp, forwarded, sender_id, time_left};
 pub use self::to_amqp::{ForwardedBody, ProcessedBody, Untranslatable, to_amqp};
-pub(super) use self::to_msmq::returned;
 pub(super) use self::to_msmq::security_header::check_mode;
 pub use self::to_msmq::{ReplyQueueLookup, Translated, TranslationContext, Unsendable, encode, to_msmq};
+pub(super) use self::to_msmq::{make_transactional, returned};
 pub(super) use self::windows_body::for_windows;
 pub use crate::bridge::encryption::reencryptor::Resealed;
 

@@ -96,6 +96,13 @@ impl SignedHeaders {
         self.version.is_none()
     }
 
+    /// Returns whether the message was signed as express, unless the signature is known to leave that open. A publisher
+    /// that signs by itself signs a message without the persistent mode as express.
+    pub(super) fn is_express(&self, is_durable: bool) -> Option<bool> {
+        let is_recoverable = self.original.as_ref().map_or(is_durable, UserMessage::is_recoverable);
+        (self.version != Some(SignatureVersion::V1)).then_some(!is_recoverable)
+    }
+
     /// Returns the label as it was signed, unless `msmq-label` has been changed.
     pub(super) fn label(&self, headers: &Headers) -> Option<WideText> {
         let label = self.original.as_ref()?.properties.label.as_ref()?;

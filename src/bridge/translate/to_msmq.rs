@@ -207,23 +207,17 @@ fn translate(
     let mut message = UserMessage::new(id, u32::try_from(world.now).unwrap_or(u32::MAX), machine, field);
     let as_signed = signed.and_then(|_| u8::try_from(integer(headers, PRIORITY).ok()??).ok());
     let priority = as_signed.or(incoming.priority).map_or(BaseHeader::DEFAULT_PRIORITY, |priority| priority.min(7));
-    // Transactional messages have priority 0, so that none overtakes another.
-    message.base.flags = if is_transactional { 0 } else { u16::from(priority) };
+    message.base.flags = priority.into();
     message.base.time_to_reach_queue = route.to.time_to_reach_queue.map_or(BaseHeader::INFINITE, seconds);
     message.user.time_to_be_received = time_to_be_received(incoming, route);
     super::deadline::restore(incoming, &mut message.user);
-    message.delivery = match route.to.delivery {
-        Some(Delivery::Transactional) => DeliveryMode::Transactional(transaction(route)),
-        Some(Delivery::Recoverable) => DeliveryMode::Recoverable,
-        None if incoming.durable => DeliveryMode::Recoverable,
-        Some(Delivery::Express) | None => DeliveryMode::Express,
-    };
-    if route.to.dead_letter {
-        message.user.flags |= UserHeader::NEGATIVE_SOURCE_JOURNAL;
+    let is_express = signed.and_then(|signed| signed.is_express(incoming.durable)).unwrap_or(incoming.is_transient);
+    match route.to.delivery.unwrap_or(if is_express { Delivery::Express } else { Delivery::Recoverable }) {
+        Delivery::Transactional => make_transactional(&mut message, route),
+        Delivery::Recoverable => message.delivery = DeliveryMode::Recoverable,
+        Delivery::Express => message.delivery = DeliveryMode::Express,
     }
-    if route.to.journal {
-        message.user.flags |= UserHeader::POSITIVE_SOURCE_JOURNAL;
-    }
+    message.user.flags |= journal_flags(route);
     // A reply address equal to the destination usually just selects the destination, but in a signed message it may be
     // intended.
     let may_be_destination = signed.is_some() && route.to.queue != Destination::ReplyTo;
@@ -272,16 +266,24 @@ fn translate(
     Ok(Translated { destination, message })
 }
 
-/// Builds the header for a single-message transaction. Its sequence position is assigned later.
-fn transaction(route: &ReturnRoute) -> TransactionHeader {
-    let final_ack = if route.to.dead_letter || route.to.journal { TransactionHeader::FINAL_ACK } else { 0 };
-    TransactionHeader {
+fn journal_flags(route: &ReturnRoute) -> u32 {
+    let negative = if route.to.dead_letter { UserHeader::NEGATIVE_SOURCE_JOURNAL } else { 0 };
+    negative | if route.to.journal { UserHeader::POSITIVE_SOURCE_JOURNAL } else { 0 }
+}
+
+/// Makes a message a transaction of its own. Its sequence position is assigned later.
+pub(in crate::bridge) fn make_transactional(message: &mut UserMessage, route: &ReturnRoute) {
+    // Transactional messages have priority 0, so that none overtakes another.
+    message.base.set_priority(0);
+    message.user.flags |= journal_flags(route);
+    let final_ack = if journal_flags(route) == 0 { 0 } else { TransactionHeader::FINAL_ACK };
+    message.delivery = DeliveryMode::Transactional(TransactionHeader {
         flags: TransactionHeader::FIRST | TransactionHeader::LAST | final_ack,
         sequence_id: TxSequenceId::default(),
         sequence_number: 0,
         previous_sequence_number: 0,
         connector_queue_manager: None,
-    }
+    });
 }
 
 /// Encodes a translated message as a packet.

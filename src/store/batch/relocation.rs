@@ -138,6 +138,7 @@ impl<'r> Batch<'_, 'r> {
         from: QueueId,
         positions: &[Position],
         to: QueueId,
+        marks: &[(Position, u8)],
     ) -> Result<Result<(), StoreError>, DatabaseFailure> {
         if self.writer_state.ledger.account(to).is_none() {
             return Ok(Err(StoreError::NoSuchQueue(to)));
@@ -148,7 +149,9 @@ impl<'r> Batch<'_, 'r> {
             Ok(Row { head, route, inline, .. }) => {
                 let may_be_repeated = head.may_be_repeated || position.arrival < repeated_below;
                 let (key, start) = (schema::message_key(to, position), encoded.len());
-                schema::encode_row(&mut encoded, &key, RowHeader { may_be_repeated, ..head }, None, route, inline);
+                let added = marks.iter().find(|(marked, _)| *marked == position).map_or(0, |(_, bits)| *bits);
+                let head = RowHeader { may_be_repeated, marks: head.marks | added, ..head };
+                schema::encode_row(&mut encoded, &key, head, None, route, inline);
                 moved.push((key, start..encoded.len()));
                 true
             }

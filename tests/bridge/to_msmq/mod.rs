@@ -3,6 +3,7 @@
 
 mod acknowledgments;
 mod address_discovery;
+mod arrival;
 mod back_to_back;
 mod bodies;
 mod clock;

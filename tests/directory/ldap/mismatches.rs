@@ -171,6 +171,20 @@ fn ldif_is_printed_with_a_warning_when_the_site_cannot_be_looked_up() {
     assert!(code == 1 && !text.contains("objectClass"), "{text}");
 }
 
+#[test]
+fn a_queue_is_registered_as_not_transactional_and_only_a_written_both_gets_a_note() {
+    let server = counted();
+    let setup = LdapInstallation::new(&server, PASSWORD);
+    assert_eq!(setup.run(&["init"]).0, 0);
+    server.set_down(true);
+    for (key, has_note) in [("", false), ("transactional = 'both'", true)] {
+        setup.route("orders", &format!("queue = 'orders'\n{key}"));
+        let (code, text) = setup.run(&["directory", "register", "--ldif", "--site", &win01().to_string()]);
+        assert!(code == 0 && text.contains("\nmSMQTransactional: FALSE\n"), "{text}");
+        assert_eq!(text.contains("can't express"), has_note, "{text}");
+    }
+}
+
 /// Answers searches by account name.
 fn accounts(search: &SearchRequest) -> Option<ScriptedResponse> {
     let account = |dn: &str, name: &str, class: &[u8], kind: &str, sid: &[u8]| {

@@ -90,7 +90,7 @@ const WCF_BODY: &[u8] = b"\0\x01\0\x01\x04\x02\x22net.msmq://bridge01/private/or
 /// Returns a bridge without a directory, with the route of "A WCF client" in docs/recipes.md.
 fn wcf_recipe() -> Builder {
     log::install();
-    let route = inward("orders", "orders", "transactional = true\nignore_expiry = true") + "body = \"json\"\n";
+    let route = inward("orders", "orders", "") + "body = \"json\"\n";
     Builder::in_process().route("orders", &route)
 }
 

@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use msmq::acks;
 use msmq::net::{
-    Clock, LinkSettings, Listener, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SessionHandler,
-    SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle, StopSwitch,
+    Clock, LinkSettings, Listener, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SendRequest,
+    SessionHandler, SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle, StopSwitch,
 };
 use msmq::session::SessionSettings;
-use msmq::wire::{Guid, UserMessage};
+use msmq::wire::{Guid, MessageClass, MessageId, UserMessage};
 use testkit::PortBlock;
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 /// A fake MSMQ machine that can be switched on and off.
@@ -55,8 +57,8 @@ impl FakeQueueManager {
         let settings = LinkSettings { session, max_packet: 4 << 20, slow_sender_timeout: Duration::from_secs(60) };
         let listener = Listener::bind(self.address).await.unwrap();
         let (switch, stop) = StopSwitch::new();
-        let reception: Arc<dyn SessionHandler> = Arc::new(TestHandler(Arc::clone(&self.inbox)));
-        let task = tokio::spawn(listener.run(clock, settings, reception, Sessions::new(SessionLimits::new(100)), stop));
+        let handler = self.handler();
+        let task = tokio::spawn(listener.run(clock, settings, Arc::new(handler.clone()), handler.sessions, stop));
         self.running = Some((switch, task));
     }
 
@@ -75,12 +77,12 @@ impl FakeQueueManager {
         let clock = Clock::start();
         let session = SessionSettings::new(self.guid);
         let (switch, stop) = StopSwitch::new();
-        let seconds = Duration::from_secs;
+        let (seconds, handler) = (Duration::from_secs, self.handler());
         let lanes = SessionPool::new(SessionPoolConfig {
             clock,
             settings: LinkSettings { session, max_packet: 4 << 20, slow_sender_timeout: seconds(60) },
-            reception: Arc::new(TestHandler(Arc::clone(&self.inbox))),
-            sessions: Sessions::new(SessionLimits::new(100)),
+            reception: Arc::new(handler.clone()),
+            sessions: handler.sessions,
             schedule: RetrySchedule { first: seconds(1), longest: seconds(1), connect: seconds(120) },
             most: 100,
             ping_port: None,
@@ -89,6 +91,14 @@ impl FakeQueueManager {
         let located = PeerLocation { addresses: vec![bridge], server: Guid::NULL };
         lanes.open("bridge", Guid::NULL, || std::future::ready(Ok(located))).await.unwrap();
         (lanes, switch)
+    }
+
+    fn handler(&self) -> TestHandler {
+        TestHandler {
+            inbox: Arc::clone(&self.inbox),
+            guid: self.guid,
+            sessions: Sessions::new(SessionLimits::new(100)),
+        }
     }
 
     pub fn queue(&self, name: &str) -> String {
@@ -123,11 +133,32 @@ impl Inbox {
     }
 }
 
-struct TestHandler(Arc<Inbox>);
+#[derive(Clone)]
+struct TestHandler {
+    inbox: Arc<Inbox>,
+    guid: Guid,
+    sessions: Sessions,
+}
+
+impl TestHandler {
+    /// Reports the arrival of a message if the bridge has asked on its own account. Tests answer `to.ack` themselves.
+    fn answer(&self, ReceivedMessage { message, peer, .. }: &ReceivedMessage) {
+        let class = MessageClass::ACK_REACH_QUEUE;
+        let queue = message.admin_queue().filter(|queue| queue.to_string().ends_with("acks_arrival"));
+        let Some(queue) = queue.filter(|_| acks::is_requested(message, class)) else { return };
+        let id = MessageId { source: self.guid, ordinal: message.id().ordinal };
+        let ack = acks::administration_ack(id, message.user.sent_time.into(), &queue, message, class);
+        let (packet, acknowledged) = (ack.to_packet().unwrap(), mpsc::unbounded_channel().0);
+        let request = SendRequest { token: 0, packet, recoverable: ack.is_recoverable(), alone: false, acknowledged };
+        if let Some(session) = self.sessions.lanes_to(peer.queue_manager).into_iter().find(|it| it.peer() == *peer) {
+            tokio::spawn(async move { session.send(request).await });
+        }
+    }
+}
 
 impl SessionHandler for TestHandler {
     fn begin(&self) -> Box<dyn MessageHandler> {
-        Box::new(Self(Arc::clone(&self.0)))
+        Box::new(self.clone())
     }
 
     fn ready(&self) -> BoxFuture<'static, ()> {
@@ -137,21 +168,22 @@ impl SessionHandler for TestHandler {
 
 impl MessageHandler for TestHandler {
     fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
-        if self.0.most.lock().unwrap().is_some_and(|most| self.0.messages.lock().unwrap().len() >= most) {
-            return self.0.kept.lock().unwrap().push(verdict);
+        if self.inbox.most.lock().unwrap().is_some_and(|most| self.inbox.messages.lock().unwrap().len() >= most) {
+            return self.inbox.kept.lock().unwrap().push(verdict);
         }
-        let left = self.0.breaks_after.load(Ordering::SeqCst);
+        let left = self.inbox.breaks_after.load(Ordering::SeqCst);
         if left == 1 {
             return verdict.hold("the test says so".to_owned());
         }
         if left > 1 {
-            self.0.breaks_after.store(left - 1, Ordering::SeqCst);
+            self.inbox.breaks_after.store(left - 1, Ordering::SeqCst);
         }
-        self.0.messages.lock().unwrap().push(*arrival.message);
-        if self.0.silent.load(Ordering::SeqCst) {
-            self.0.kept.lock().unwrap().push(verdict);
+        self.inbox.messages.lock().unwrap().push(UserMessage::clone(&arrival.message));
+        if self.inbox.silent.load(Ordering::SeqCst) {
+            self.inbox.kept.lock().unwrap().push(verdict);
         } else {
             verdict.stored();
+            self.answer(&arrival);
         }
     }
 }

@@ -394,6 +394,7 @@ impl From<&Message> for IncomingMessage {
             timestamp: message.timestamp,
             priority: Some(message.priority),
             durable: message.durable,
+            is_transient: !message.durable,
             expiration: message.expiration,
             content_type: Some(message.content_type.clone()),
             headers: message.headers.clone(),

@@ -137,7 +137,7 @@ impl<'a> PublishPreparer<'a> {
 
     /// Returns what is verified about the sender. A pulled message is checked only now.
     async fn admit(&self, stored: &StoredMessage, packet: &StoredPacket) -> Result<AuthenticationFlags, StepError<'a>> {
-        let marks = AuthenticationFlags::from_bits(stored.marks);
+        let marks = AuthenticationFlags::of_stored(packet.message(), stored.marks);
         let Some(pulled) = packet.pulled() else { return Ok(marks) };
         // Boxed, so that its size does not add to the future of every other message.
         Box::pin(self.pulled.admit(pulled, marks, self.route)).await.map_err(|why| self.not_forwarded(why))

@@ -14,6 +14,7 @@ use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::security_checks::{NotAdmitted, SecurityCheckResult, SecurityChecker, SessionLiveness};
 use crate::bridge::tracking::acks::order_acks::DestinationKeys;
 use crate::bridge::tracking::acks::received::AckBatch;
+use crate::bridge::tracking::queues::outgoing::inbox::Answer;
 use crate::mqqb::wire::{UndecodableMessage, UserKind, UserMessage};
 use crate::net::{MessageHandler, Peer, ReceivedMessage, SettlementHandle};
 use crate::store::Stream;
@@ -168,10 +169,18 @@ impl MessageHandler for SessionIngress {
         let sent = u64::from(arrival.message.user.sent_time);
         let now = self.ingress.services.clock.unix_now();
         self.skew.note(&self.ingress.services.counters.skew, sent, now);
+        let mut at_once = Vec::new();
+        let batches = self.ack_batches.as_mut().unwrap_or(&mut at_once);
         if arrival.message.kind() != UserKind::Message {
-            let mut at_once = Vec::new();
-            let batches = self.ack_batches.as_mut().unwrap_or(&mut at_once);
             return self.ingress.ack_receiver.receive(&arrival.message, arrival.peer, verdict, batches);
+        }
+        if let Some(answer) = Answer::read(&arrival.message) {
+            return self.ingress.ack_receiver.receive_answer(
+                (&arrival.message, answer),
+                arrival.peer,
+                verdict,
+                batches,
+            );
         }
         let Some(checked) = self.ingress.judge(arrival, verdict, now, &mut self.destinations, &mut self.routes) else {
             return;

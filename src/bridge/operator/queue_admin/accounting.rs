@@ -25,7 +25,8 @@ impl QueueAdmin {
                 let account = self.failure_account(from, message.stored.reason.as_ref(), message.route.as_deref());
                 balances.released(account, message.stored.position);
             }
-            (_, Account::Queue(own)) if Some(own) == to => {}
+            // A replayed copy enters the outgoing queue as a new message.
+            (kind, Account::Queue(own)) if Some(own) == to && kind != QueueKind::Sent => {}
             (_, account) => balances.withdrawn(account, 1),
         }
     }

@@ -35,7 +35,7 @@ pub(in crate::bridge) enum QueueKind {
     DeadLetter,
     /// Messages waiting to be sent to another machine.
     Outgoing,
-    /// Sent messages that wait for their final acknowledgment.
+    /// Sent messages that wait until Windows reports what became of them.
     Sent,
     /// A queue whose route was removed from the configuration.
     NoRoute,

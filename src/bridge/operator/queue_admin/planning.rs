@@ -19,7 +19,7 @@ use crate::bridge::security_checks::diagnosis::RefusalDiagnosis;
 use crate::bridge::security_checks::{NotAdmitted, Occasion, SecurityChecker, SessionLiveness};
 use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::pulled::PulledPacket;
-use crate::bridge::services::queue_names::{REFUSED, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE};
+use crate::bridge::services::queue_names::{FINAL_PREFIX, REFUSED, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE};
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::bridge::to_msmq::sending::transmitter::IN_DOUBT;
 use crate::bridge::translate::{QueueTime, time_left};
@@ -68,6 +68,13 @@ impl<'a> Candidate<'a> {
 
     fn is_dead_letter(&self) -> bool {
         self.from.is_some_and(|from| from.kind == QueueKind::DeadLetter)
+    }
+
+    /// Whether it is not transactional, and Windows has had it. Windows would drop it as a duplicate under its id.
+    fn has_known_id(&self) -> bool {
+        let own = || self.stored.reason.as_ref().map_or("", |why| &why.origin);
+        self.from.map_or_else(own, |from| from.origin_of(self.stored)).starts_with(FINAL_PREFIX)
+            && self.message().is_some_and(|message| message.transaction().is_none())
     }
 
     /// Whether it may never have passed the checks on arrival. A few classes also occur after admission, but a message
@@ -144,6 +151,7 @@ impl QueueAdmin {
                 if candidate.is_dead_letter() {
                     self.renew(&mut message);
                 }
+                self.renumber_if_known(candidate, &mut message).await;
                 let destination = destination(&to.name)?;
                 let sender = sender.and_then(|name| self.protecting_route(name, &destination));
                 return Box::pin(self.protect(message, sender.as_ref(), &destination)).await.map(Admitted::Outgoing);
@@ -212,7 +220,8 @@ impl QueueAdmin {
             && admitted_by.to_lowercase() == route.path()
             && self.checker.refresh_object(route).await.is_ok()
             && route.has_same_lists_as_at(received_at, &self.store);
-        Ok(Occasion::Replay { received_at, marks: AuthenticationFlags::from_bits(marks), has_passed_lists })
+        let marks = candidate.message().map_or_default(|message| AuthenticationFlags::of_stored(message, marks));
+        Ok(Occasion::Replay { received_at, marks, has_passed_lists })
     }
 
     /// Checks signature, sender, access and encryption, as far as they are not settled. Returns what was verified.

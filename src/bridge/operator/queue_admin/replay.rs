@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::naming::QueueKind;
+use super::naming::{QueueKind, outgoing_destination};
 use super::relocation::Relocation;
 use super::selection::Purpose;
 use super::{Condition, QueueAdmin, QueueError, Selector};
@@ -67,10 +67,18 @@ impl QueueAdmin {
             Some(QueueKind::Journal) => {
                 "they are copies of delivered messages; mqbridge queue move delivers them once more"
             }
-            Some(QueueKind::Sent) => "they have already arrived at their destination",
+            Some(QueueKind::Sent) if !self.has_copies(&selection.name) => {
+                "they have already arrived at their destination"
+            }
             _ => return Ok(Replay(Relocation::new(self, selection, None, None, selector))),
         };
         Err(QueueError::Senseless(format!("the messages in {} need no replay: {why}", selection.name)))
+    }
+
+    /// Whether a queue `sent:` has non-transactional messages, which may not have arrived.
+    fn has_copies(&self, name: &str) -> bool {
+        let queue = outgoing_destination(name).and_then(|name| self.outgoing.by_name(&name.ok()?));
+        queue.is_some_and(|queue| !queue.copies().is_empty())
     }
 }
 

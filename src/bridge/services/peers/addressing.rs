@@ -6,10 +6,8 @@ use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{DeliveryMode, DirectField, FormatName, Malformed, QueueField, UserMessage, WideText};
 use crate::net::Peer;
 
-/// Returns the packet to send to this peer, with the fields that are known only now:
-/// * the queue manager that hosts a public queue (MS-MQMQ 2.2.19.2, `QueueManagerAddress`)
-/// * the sequence position of a transactional message (3.1.7.1.3)
-/// * the new destination of a message that an operator moved here from another outgoing queue
+/// Returns the packet to send to this peer, with the fields that are known only now: its [`address`], and the sequence
+/// position of a transactional message (MS-MQQB 3.1.7.1.3).
 pub(crate) fn addressed(
     frame: &Bytes,
     message: &UserMessage,
@@ -17,19 +15,11 @@ pub(crate) fn addressed(
     peer: Peer,
     queue: &FormatName,
 ) -> Result<Bytes, Malformed> {
-    let is_addressed =
-        !matches!(message.user.destination, QueueField::Public(_)) || !message.user.queue_manager_address.is_null();
-    let other_name = other_name(message, queue);
-    if is_addressed && place.is_none() && other_name.is_none() {
+    if place.is_none() && !lacks_machine(message) && other_name(message, queue).is_none() {
         return Ok(frame.clone());
     }
     let mut message = message.clone();
-    if let Some(name) = other_name {
-        message.user.destination = name;
-    }
-    if !is_addressed {
-        message.user.queue_manager_address = peer.queue_manager;
-    }
+    address(&mut message, peer, queue);
     if let (DeliveryMode::Transactional(header), Some(place)) = (&mut message.delivery, place) {
         header.sequence_id = place.id;
         header.sequence_number = place.number;
@@ -37,6 +27,21 @@ pub(crate) fn addressed(
         header.set_transaction_index(place.number);
     }
     message.to_packet()
+}
+
+/// Fills in the queue manager that hosts a public queue (MS-MQMQ 2.2.19.2, `QueueManagerAddress`), and the new destination
+/// of a message that an operator moved here from another outgoing queue.
+pub(crate) fn address(message: &mut UserMessage, peer: Peer, queue: &FormatName) {
+    if lacks_machine(message) {
+        message.user.queue_manager_address = peer.queue_manager;
+    }
+    if let Some(name) = other_name(message, queue) {
+        message.user.destination = name;
+    }
+}
+
+fn lacks_machine(message: &UserMessage) -> bool {
+    matches!(message.user.destination, QueueField::Public(_)) && message.user.queue_manager_address.is_null()
 }
 
 /// Returns the destination to write into a message that names a different queue. A signed message keeps its

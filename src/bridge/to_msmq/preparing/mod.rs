@@ -17,6 +17,7 @@ use self::request::ReplyError;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::{MessageProtector, ProtectError};
 use crate::bridge::routes::admission::Admission;
+use crate::bridge::routes::outgoing_marks::OutgoingMarks;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::Services;
@@ -29,7 +30,7 @@ use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::deliveries::tracker::EntryNumber;
 use crate::bridge::tracking::ids::ordinals::MessageIdAllocator;
 use crate::bridge::tracking::ids::renumbering::renumber;
-use crate::bridge::tracking::queues::outgoing::{OutgoingQueueError, OutgoingQueues, QueuePurpose};
+use crate::bridge::tracking::queues::outgoing::{OutgoingQueueError, OutgoingQueues, QueuePurpose, Retention};
 use crate::bridge::tracking::requests::{PendingRequest, Requests};
 use crate::bridge::translate::{
     Invalidation, Translated, TranslationContext, Unsendable, check_mode, for_windows, is_signed, pulled_from,
@@ -37,7 +38,7 @@ use crate::bridge::translate::{
 };
 use crate::config::machines::split_origin;
 use crate::config::{BodyPolicy, Destination, Protection};
-use crate::mqqb::wire::{FormatName, Guid, MessageId, QueuePath, TransactionHeader, UserMessage};
+use crate::mqqb::wire::{FormatName, Guid, MessageId, QueuePath, UserMessage};
 use crate::store::QueueId;
 
 /// A delivery translated to an MSMQ message, with its encoded packet.
@@ -45,6 +46,7 @@ pub(crate) struct PreparedPacket {
     /// Boxed, because it is large and passes through several futures.
     pub(crate) message: Box<UserMessage>,
     pub(crate) packet: Frame,
+    pub(crate) marks: OutgoingMarks,
     pub(crate) destination: FormatName,
     /// Why the body could not be converted to the format that the route requests.
     unwritten: Option<String>,
@@ -197,7 +199,7 @@ impl Preparer {
         if number.is_none() {
             self.parts.outgoing.check_destination(&destination, QueuePurpose::Messages).map_err(no_queue)?;
         }
-        Ok(PreparedPacket { message, packet, destination, unwritten, jwe, request })
+        Ok(PreparedPacket { marks: self.route.marks(&message), message, packet, destination, unwritten, jwe, request })
     }
 
     /// Checks that the route has the keys with which it signs and encrypts.
@@ -234,8 +236,8 @@ impl Preparer {
 
     /// Returns the outgoing queue for a message, and creates what it lacks.
     async fn queue_for(&self, destination: &FormatName, message: &UserMessage) -> Result<QueueId, ProtectError> {
-        let awaits_final = message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK));
-        self.parts.outgoing.for_messages(destination, awaits_final).await.map_err(no_queue)
+        let retention = Retention::of(message, self.route.marks(message), self.route.config.to.quota);
+        self.parts.outgoing.for_messages(destination, retention).await.map_err(no_queue)
     }
 
     fn arrived(&self, incoming: &IncomingMessage, is_opened: bool) -> DeliveryEncryption {

@@ -81,9 +81,9 @@ impl Preparer {
         let quota = self.route.config.to.quota;
         self.parts.services.balances.assign(to, &self.route.config.name);
         let row = NewMessage {
-            marks: self.route.marks(),
+            marks: self.route.marks(message).to_bits(),
             queue_quota: quota,
-            counts_too: self.parts.outgoing.kept_until_final(to),
+            counts_too: self.parts.outgoing.counted_with(to),
             ..NewMessage::plain(to, message.base.priority(), Bytes::new(), self.parts.services.clock.unix_now())
         };
         let route = Some(self.route.config.name.clone());

@@ -1,5 +1,6 @@
 //! Sends the messages of the outgoing queues to other machines, with one task for each queue.
 
+mod asking;
 mod expiry;
 mod sender;
 pub(crate) mod transmitter;
@@ -15,6 +16,7 @@ use self::sender::OutgoingSender;
 use crate::bridge::services::balance::Balances;
 use crate::bridge::services::peers::connections::Connections;
 use crate::bridge::tracking::acks::Acknowledger;
+use crate::bridge::tracking::acks::arrival::ArrivalChecks;
 use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::ids::rollback::EpochWatch;
 use crate::bridge::tracking::queues::outgoing::{OpenedQueues, OutgoingQueues};
@@ -34,6 +36,7 @@ pub(crate) struct SenderContext {
     pub(crate) system_queues: SystemQueues,
     pub(crate) epochs: EpochWatch,
     pub(crate) deliveries: Deliveries,
+    pub(crate) arrival: Arc<ArrivalChecks>,
     /// Notifies the original senders of messages that expire.
     pub(crate) acknowledger: Acknowledger,
     /// Signals that sending must stop.

@@ -24,7 +24,7 @@ use crate::bridge::tracking::deliveries::tracker::SendOutcome;
 use crate::bridge::tracking::ids::rollback::EpochWatch;
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::tracking::queues::removals::{Gathering, Removals};
-use crate::mqqb::wire::UserKind;
+use crate::mqqb::wire::{QueueField, UserKind};
 use crate::net::{SendRequest, SessionChoice, SessionHandle, Stop};
 use crate::store::{Position, Reader, StoreError};
 
@@ -54,6 +54,8 @@ pub(super) struct OutgoingSender {
     pub(super) sweeps: ExpiryScanSchedule,
     pub(super) stranded: Stranded,
     removals: Removals,
+    /// Moves the messages whose arrival is checked to `sent:`.
+    retentions: Removals,
     wakeups: watch::Receiver<()>,
     epochs: EpochWatch,
     stop: Stop,
@@ -64,6 +66,7 @@ struct Session {
     /// A message for which the session has no capacity yet.
     waiting: Option<SendRequest>,
     budget: WriteBudget,
+    admin: Option<QueueField>,
     acknowledge: mpsc::UnboundedSender<u64>,
     acknowledgments: mpsc::UnboundedReceiver<u64>,
 }
@@ -88,6 +91,8 @@ enum PauseReason {
 
 impl OutgoingSender {
     pub(super) fn new(context: Arc<SenderContext>, queue: Arc<OutgoingQueue>) -> Self {
+        let removals = || Removals::new(context.store.clone(), context.clock, queue.id, queue.name.to_string());
+        let (arrival, kept_for) = (Arc::clone(&context.arrival), Arc::clone(&queue));
         Self {
             addresses: context.connections.locator.changes(),
             key: context.connections.locator.session_key(&queue.name),
@@ -96,7 +101,8 @@ impl OutgoingSender {
             watcher: context.store.reader(queue.id),
             sweeps: ExpiryScanSchedule::default(),
             stranded: Stranded::default(),
-            removals: Removals::new(context.store.clone(), context.clock, queue.id, queue.name.to_string()),
+            removals: removals(),
+            retentions: removals().by(Box::new(move |positions| arrival.keep(&kept_for, positions))),
             wakeups: context.deliveries.wakeups(),
             epochs: context.epochs.clone(),
             stop: context.drain.clone(),
@@ -155,8 +161,8 @@ impl OutgoingSender {
         queue.session_handle().set(session_handle.clone(), last_ip);
         self.transmitter.on_session_opened(&mut queue.sequence(), context.clock.now());
         let (acknowledge, acknowledgments) = mpsc::unbounded_channel();
-        let mut session =
-            Session { session_handle, waiting: None, budget: WriteBudget::new(), acknowledge, acknowledgments };
+        let budget = WriteBudget::new();
+        let mut session = Session { session_handle, waiting: None, budget, admin: None, acknowledge, acknowledgments };
         let pause = loop {
             let _lock = tokio::select! {
                 lock = queue.reader_lock.enter() => lock,
@@ -252,11 +258,15 @@ impl OutgoingSender {
         self.queue.waits_for_tracker.store(is_held, Ordering::Relaxed);
         let deadline =
             self.transmitter.deadline(&self.queue.sequence()).filter(|_| can_send && self.epochs.is_current());
+        if self.is_idle() {
+            self.queue.copies().on_idle();
+        }
         let idle_from = self.is_idle().then(|| self.queue.idle_from());
         let deadline = [deadline, idle_from, self.stranded.retry_at].into_iter().flatten().min();
         tokio::select! {
             biased;
             positions = self.removals.next() => self.on_removed(&positions),
+            positions = self.retentions.next() => self.on_kept(&positions),
             () = self.reader.wait(), if self.transmitter.waits_for_arrival() => self.transmitter.on_arrival(),
             _ = self.wakeups.changed(), if self.transmitter.waits_for_tracker() => {}
             () = self.epochs.committed() => {}
@@ -295,7 +305,10 @@ impl OutgoingSender {
 
     async fn send(&mut self, transmission: Transmission, session: &mut Session) {
         let Transmission { token, stored, message, place } = transmission;
-        let packet = match addressed(&stored.frame, &message, place, session.session_handle.peer(), &self.queue.name) {
+        let peer = session.session_handle.peer();
+        let asking = self.asking(&stored, &message, peer, &mut session.admin);
+        let packet = match asking.map_or_else(|| addressed(&stored.frame, &message, place, peer, &self.queue.name), Ok)
+        {
             Ok(packet) => packet,
             Err(malformed) => {
                 self.transmitter.cancel(token);
@@ -304,7 +317,7 @@ impl OutgoingSender {
             }
         };
         if place.is_some() {
-            *self.queue.recipient() = Some(session.session_handle.peer());
+            *self.queue.recipient() = Some(peer);
         }
         let (recoverable, alone) = (message.is_recoverable(), message.kind() != UserKind::Message);
         let send_request = SendRequest { token, packet, recoverable, alone, acknowledged: session.acknowledge.clone() };
@@ -316,16 +329,19 @@ impl OutgoingSender {
     /// Processes this session acknowledgment and all others that have already arrived.
     async fn on_acknowledged(&mut self, first: u64, session: &mut Session) {
         let (context, peer) = (&self.context, session.session_handle.peer());
-        let (now, mut positions, mut received) = (context.clock.now(), Vec::new(), Vec::new());
+        let (now, mut positions, mut kept, mut received) = (context.clock.now(), Vec::new(), Vec::new(), Vec::new());
         let tokens = std::iter::successors(Some(first), |_| session.acknowledgments.try_recv().ok());
         for ticket in tokens.filter_map(|token| self.transmitter.on_acknowledged(token)) {
             self.queue.log_sent(ticket.id, peer, now - ticket.sent_at);
             match ticket.disposal {
+                AfterAck::Remove | AfterAck::Journal if self.queue.copies().in_transit(ticket.position).is_some() => {
+                    kept.push(ticket.position);
+                }
                 AfterAck::Remove => positions.push(ticket.position),
                 AfterAck::Journal => {
                     let (system_queues, queue) = (context.system_queues.clone(), self.queue.id);
-                    self.removals
-                        .add(ticket.position, async move { system_queues.journal(queue, ticket.position).await });
+                    let removal = async move { system_queues.journal(queue, ticket.position).await };
+                    self.removals.add(vec![ticket.position], removal);
                     context.outgoing.count_sent(&self.queue, 1);
                 }
                 AfterAck::AwaitOrderAck => received.push((self.queue.id, ticket.position)),
@@ -336,15 +352,18 @@ impl OutgoingSender {
         }
         self.queue.note_use(now);
         self.queue.state.works(peer);
-        if !positions.is_empty() {
+        for (removals, positions) in [(&mut self.removals, positions), (&mut self.retentions, kept)] {
+            if positions.is_empty() {
+                continue;
+            }
             context.outgoing.count_sent(&self.queue, positions.len());
-            let is_busy = self.transmitter.is_sending() || self.removals.gathered() + positions.len() >= FULL_ACK;
+            let is_busy = self.transmitter.is_sending() || removals.gathered() + positions.len() >= FULL_ACK;
             let gathering = match (is_busy, is_order_queue(&self.queue.name)) {
                 (false, _) => Gathering { count: 1, ..REMOVALS },
                 (true, false) => REMOVALS,
                 (true, true) => ACK_REMOVALS,
             };
-            self.removals.gather(positions, gathering);
+            removals.gather(positions, gathering);
         }
         context.connections.pool.worked(&self.key).await;
     }
@@ -355,12 +374,21 @@ impl OutgoingSender {
         self.context.deliveries.removed(self.queue.id, positions, SendOutcome::Delivered);
     }
 
+    /// The balance counts the messages in `sent:` as delivered.
+    fn on_kept(&mut self, positions: &[Position]) {
+        self.transmitter.on_removed(positions.len());
+        self.queue.copies().on_kept(positions, self.context.clock.now());
+        self.context.arrival.has_kept.notify_one();
+        self.context.deliveries.removed(self.queue.id, positions, SendOutcome::Delivered);
+    }
+
     /// Waits until the messages in flight are acknowledged or the session has ended, and for all removals.
     async fn drain(&mut self, session: &mut Session) {
         let mut is_open = true;
-        while is_open && !self.transmitter.is_quiet() || !self.removals.is_empty() {
+        while is_open && !self.transmitter.is_quiet() || !self.removals.is_empty() || !self.retentions.is_empty() {
             tokio::select! {
                 positions = self.removals.next() => self.on_removed(&positions),
+                positions = self.retentions.next() => self.on_kept(&positions),
                 event = session.event(), if is_open => match event {
                     SessionEvent::Acknowledged(token) => self.on_acknowledged(token, session).await,
                     SessionEvent::Writable => {}

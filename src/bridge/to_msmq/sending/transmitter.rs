@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 
-use crate::bridge::routes::authentication_flags::AuthenticationFlags;
+use crate::bridge::routes::outgoing_marks::OutgoingMarks;
 use crate::bridge::services::stored::{deadline, read_packet};
 use crate::bridge::tracking::deliveries::Source;
 use crate::bridge::tracking::deliveries::tracker::{DeliveryTracker, SendPermission};
@@ -172,7 +172,7 @@ impl Undeliverable {
             class: MessageClass::NACK_REACH_QUEUE_TIMEOUT,
             reason: "it expired before it reached its queue".to_owned(),
             message: Some(Box::new(message.clone())),
-            keep: stored.marks == AuthenticationFlags::KEEP_EXPIRED
+            keep: OutgoingMarks::from_bits(stored.marks).keeps_failed
                 || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL),
             is_in_doubt: false,
         })

@@ -195,8 +195,9 @@ impl SenderContext {
             Fate::Refused { sent } => {
                 let Some(why) = stored.reason else { return Ok(()) };
                 let route = self.store.route_of(sent, stored.position)?;
+                let is_transactional = read_packet(&stored.frame).is_ok_and(|message| message.transaction().is_some());
                 self.system_queues
-                    .dead_letter((sent, stored.position), stored.frame.len(), true, why, Vec::new())
+                    .dead_letter((sent, stored.position), stored.frame.len(), is_transactional, why, Vec::new())
                     .await?;
                 self.balances.kept(self.balances.failed(queue.id, route.as_deref()), 1);
                 Ok(())

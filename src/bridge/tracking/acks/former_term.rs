@@ -6,7 +6,7 @@ use super::received::AckReceiver;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::stored::read_user_flags;
 use crate::bridge::tracking::deliveries::tracker::EntryNumber;
-use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, Verdict};
+use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, PendingAck, Verdict};
 use crate::mqqb::sequence::SequenceNumbering;
 use crate::mqqb::wire::UserHeader;
 use crate::net::Peer;
@@ -44,7 +44,7 @@ impl AckReceiver {
     pub(crate) fn apply_relayed(self: &Arc<Self>, acknowledgments: Vec<Acknowledgment>, peer: Peer) {
         for acknowledgment in acknowledgments {
             if let Some(queue) = self.outgoing.by_number(SequenceNumbering::queue_of(acknowledgment.sequence()))
-                && queue.enqueue(acknowledgment, peer, Verdict(None))
+                && queue.enqueue(PendingAck::Transactional(acknowledgment), peer, Verdict(None))
             {
                 self.spawn(Arc::clone(self).settle(queue));
             }

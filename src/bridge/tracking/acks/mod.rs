@@ -1,5 +1,6 @@
 //! Builds the acknowledgments for senders: administration, order and final acknowledgments, and trace reports.
 
+pub(crate) mod arrival;
 pub(crate) mod delayed_acks;
 pub(crate) mod delivery_wait;
 mod direct;
@@ -175,7 +176,7 @@ impl Acknowledger {
     }
 
     /// Resolves an administration queue to a route's queue or an outgoing queue. Returns `None` for the bridge's own
-    /// acknowledgment queue, which is only logged.
+    /// acknowledgment queues.
     fn queue_of(&self, name: &FormatName, called: IpAddr) -> Result<Option<QueueId>, String> {
         match self.admission.find(name, called) {
             Ok(route) => Ok(Some(route.queue)),

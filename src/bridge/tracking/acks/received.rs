@@ -1,4 +1,4 @@
-//! Checks the origin of an order or final acknowledgment, and finds its outgoing queue.
+//! Checks the origin of an acknowledgment for a message that the bridge has sent, and finds its outgoing queue.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
+use super::arrival::ArrivalChecks;
 use super::settlement::{ignore, warn_if_negative};
 use super::takeovers::Takeovers;
 use crate::bridge::services::balance::Balances;
@@ -13,15 +14,15 @@ use crate::bridge::services::peers::connections::Connections;
 use crate::bridge::services::peers::locator::Locator;
 use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::queues::outgoing::OutgoingQueues;
-use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, Verdict};
+use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, Answer, PendingAck, Verdict};
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::tracking::queues::system::SystemQueues;
 use crate::mqqb::sequence::SequenceNumbering;
-use crate::mqqb::wire::UserMessage;
+use crate::mqqb::wire::{MessageClass, UserMessage};
 use crate::net::{Clock, Peer, SettlementHandle};
 use crate::store::Store;
 
-/// Receives the order and final acknowledgments for transactional messages that the bridge sent.
+/// Receives the acknowledgments for messages that the bridge sent.
 pub(crate) struct AckReceiver {
     pub(crate) outgoing: OutgoingQueues,
     pub(crate) store: Store,
@@ -33,6 +34,7 @@ pub(crate) struct AckReceiver {
     pub(crate) deliveries: Deliveries,
     pub(crate) balances: Balances,
     pub(crate) takeovers: Takeovers,
+    pub(crate) arrival: Arc<ArrivalChecks>,
     /// Tasks that are writing the effects of acknowledgments to the store.
     pub(crate) tasks: Mutex<JoinSet<()>>,
 }
@@ -89,17 +91,50 @@ impl AckReceiver {
             ignore(peer, message.properties.class, "it matches no outgoing queue");
             return verdict.rejected();
         };
+        self.admit(queue, PendingAck::Transactional(acknowledgment), message.properties.class, peer, verdict, started);
+    }
+
+    /// Like [`Self::receive`], for `answer`, which was read from `message`.
+    pub(crate) fn receive_answer(
+        self: &Arc<Self>,
+        (message, answer): (&UserMessage, Answer),
+        peer: Peer,
+        verdict: SettlementHandle,
+        started: &mut Vec<AckBatch>,
+    ) {
+        let has_copy = |queue: &Arc<OutgoingQueue>| {
+            !matches!(AckOrigin::of(peer, queue), AckOrigin::OtherMachine)
+                && queue.copies().find(answer.message).is_some()
+        };
+        // Its response queue is the destination (MS-MQQB 3.1.7.15), but need not be spelled as the route does.
+        let named = message.response_queue().and_then(|name| self.outgoing.by_name(&name));
+        if let Some(queue) = named.filter(has_copy).or_else(|| self.outgoing.all().into_iter().find(has_copy)) {
+            self.admit(queue, PendingAck::Administration(answer), answer.class, peer, verdict, started);
+        } else {
+            self.arrival.on_unknown(answer, peer);
+            verdict.rejected();
+        }
+    }
+
+    /// Puts an acknowledgment into the inbox of its queue, if it comes from the destination.
+    fn admit(
+        self: &Arc<Self>,
+        queue: Arc<OutgoingQueue>,
+        acknowledgment: PendingAck,
+        class: MessageClass,
+        peer: Peer,
+        verdict: SettlementHandle,
+        started: &mut Vec<AckBatch>,
+    ) {
         let receiver = Arc::clone(self);
         match AckOrigin::of(peer, &queue) {
             // No message awaits an order acknowledgment, so skip the address lookup.
-            AckOrigin::Unverified
-                if matches!(acknowledgment, Acknowledgment::Order { .. }) && queue.sequence().unacknowledged() == 0 =>
-            {
-                ignore(peer, message.properties.class, "no message is waiting for it");
+            AckOrigin::Unverified if class == MessageClass::ORDER_ACK && queue.sequence().unacknowledged() == 0 => {
+                ignore(peer, class, "no message is waiting for it");
                 verdict.rejected();
             }
             AckOrigin::OtherMachine => {
-                ignore(peer, message.properties.class, "it is not from the destination machine");
+                ignore(peer, class, "it is not from the destination machine");
                 verdict.rejected();
             }
             AckOrigin::Recipient => {

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 
@@ -12,14 +11,14 @@ use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::queue_names::{PREFIX, TRANSACTIONAL_DEAD_LETTERS};
 use crate::bridge::services::stored::{read_id, read_packet, read_user_flags, until_written};
 use crate::bridge::tracking::deliveries::tracker::SendOutcome;
-use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, Verdict};
+use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, PendingAck, Verdict};
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
 use crate::mqqb::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
 use crate::net::Peer;
-use crate::store::{Position, QueueId, Reason, SetAside, StoreError, TransferItem};
+use crate::store::{Position, QueueId, SetAside, StoreError};
 use crate::telemetry::warnings::NO_COPY;
 
-const KEPT: &str = "the bridge has kept it -> if it is still needed, correct that cause, and replay it";
+pub(super) const KEPT: &str = "the bridge has kept it -> if it is still needed, correct that cause, and replay it";
 
 /// The number of messages that are moved to `sent:` in one commit, so that other writes are not delayed for long.
 const SHIFT_BATCH: usize = 2048;
@@ -72,14 +71,20 @@ impl AckReceiver {
     pub(super) async fn settle(self: Arc<Self>, queue: Arc<OutgoingQueue>) {
         while let Some(batch) = queue.next_batch() {
             let _disposal = queue.disposal.lock().await;
-            let (mut finals, mut orders) = (Vec::new(), Vec::new());
+            let (mut finals, mut orders, mut answers) = (Vec::new(), Vec::new(), Vec::new());
             for (acknowledgment, peer, verdict) in batch {
                 match acknowledgment {
-                    Acknowledgment::Final { body, class } => finals.push((body, class, peer, verdict)),
-                    Acknowledgment::Order { id, number } => {
+                    PendingAck::Transactional(Acknowledgment::Final { body, class }) => {
+                        finals.push((body, class, peer, verdict));
+                    }
+                    PendingAck::Transactional(Acknowledgment::Order { id, number }) => {
                         orders.push(self.on_order_ack(&queue, id, number, peer, verdict));
                     }
+                    PendingAck::Administration(answer) => answers.push((answer, peer, verdict)),
                 }
+            }
+            if !answers.is_empty() {
+                self.arrival.on_answers(&queue, answers).await;
             }
             let finals = self.remove_read_messages(&queue, finals).await;
             if !finals.is_empty() {
@@ -324,8 +329,6 @@ impl AckReceiver {
         verdict.stored();
     }
 
-    /// Leaves a refused message in `sent`, where it blocks no other, until the queue's sender can dead-letter it. The
-    /// reason goes on disk, because the destination does not repeat it.
     async fn strand(
         &self,
         queue: &OutgoingQueue,
@@ -335,17 +338,14 @@ impl AckReceiver {
     ) -> Result<(), StoreError> {
         // A direct move would count the message as a new one in the balance.
         self.store.shift(queue.id, position, sent).await?;
-        let item = TransferItem { position, is_repeat: false, companions: Vec::new() };
-        self.store.move_one(sent, sent, item, Reason::Set(self.refusal(queue, class)), u64::MAX).await?;
-        queue.may_have_refused.store(true, Ordering::SeqCst);
-        Ok(())
+        self.outgoing.strand(queue, position, sent, self.refusal(queue, class)).await
     }
 
     fn refusal(&self, queue: &OutgoingQueue, class: MessageClass) -> SetAside {
         SetAside {
             origin: format!("{PREFIX}{}", queue.name),
             class: class.0,
-            reason: format!("the destination reported: {}", class.meaning()),
+            reason: refusal_reason(class),
             at: self.clock.unix_now(),
         }
     }
@@ -382,6 +382,10 @@ impl AckReceiver {
     }
 }
 
+pub(super) fn refusal_reason(class: MessageClass) -> String {
+    format!("the destination reported: {}", class.meaning())
+}
+
 fn log_read(queue: &OutgoingQueue, body: FinalAckBody, peer: Peer, fate: FinalAckAction) {
     tracing::debug!(
         event = "message_delivered",
@@ -411,6 +415,6 @@ pub(super) fn warn_if_negative(body: FinalAckBody, class: MessageClass, peer: Pe
 pub(super) fn ignore(peer: Peer, class: MessageClass, reason: &str) {
     tracing::debug!(
         event = "acknowledgment_ignored", peer = %peer, source_machine = %peer.queue_manager, class = %class, reason,
-        "ignored an order or final acknowledgment"
+        "ignored an acknowledgment"
     );
 }

@@ -20,6 +20,9 @@ pub(crate) struct Gathering {
     pub(crate) delay: Duration,
 }
 
+/// Takes messages out of their queue in another way than by deleting them, and does its own retries.
+pub(crate) type Disposal = Box<dyn Fn(Vec<Position>) -> BoxFuture<'static, Result<(), StoreError>> + Send + Sync>;
+
 /// The pending removals of one queue. Failed removals are retried. Until one succeeds, a restart would send its
 /// messages again (marked as redelivered where possible), so nothing is lost.
 pub(crate) struct Removals {
@@ -28,6 +31,8 @@ pub(crate) struct Removals {
     queue: QueueId,
     /// The journal that receives copies of removed messages.
     journal: Option<RetentionQueue>,
+    /// What becomes of gathered messages, if they are not deleted.
+    disposal: Option<Disposal>,
     /// The route or the destination, for the log.
     name: String,
     running: FuturesUnordered<BoxFuture<'static, Removal>>,
@@ -49,12 +54,27 @@ struct Removal {
 impl Removals {
     pub(crate) fn new(store: Store, clock: Clock, queue: QueueId, name: String) -> Self {
         let running = FuturesUnordered::new();
-        Self { store, clock, queue, journal: None, name, running, gathered: None, given_up: VecDeque::new() }
+        Self {
+            store,
+            clock,
+            queue,
+            journal: None,
+            disposal: None,
+            name,
+            running,
+            gathered: None,
+            given_up: VecDeque::new(),
+        }
     }
 
     /// Copies removed messages to this journal, up to its quota.
     pub(crate) fn keeping(self, journal: Option<RetentionQueue>) -> Self {
         Self { journal, ..self }
+    }
+
+    /// Passes gathered messages to `disposal`.
+    pub(crate) fn by(self, disposal: Disposal) -> Self {
+        Self { disposal: Some(disposal), ..self }
     }
 
     /// Removes messages, and stores their acknowledgments in the same transaction.
@@ -87,8 +107,10 @@ impl Removals {
     }
 
     fn start_gathered(&mut self) {
-        if let Some((_, positions)) = self.gathered.take() {
-            self.start(positions, Vec::new());
+        let Some((_, positions)) = self.gathered.take() else { return };
+        match &self.disposal {
+            Some(dispose) => self.add(positions.clone(), dispose(positions)),
+            None => self.start(positions, Vec::new()),
         }
     }
 
@@ -107,19 +129,14 @@ impl Removals {
         }));
     }
 
-    /// Tracks an externally started `removal` of one message. That future does its own retries.
+    /// Tracks an externally started `removal`. That future does its own retries.
     pub(crate) fn add(
         &self,
-        position: Position,
+        positions: Vec<Position>,
         removal: impl Future<Output = Result<(), StoreError>> + Send + 'static,
     ) {
         self.running.push(Box::pin(async move {
-            Removal {
-                positions: vec![position],
-                companions: Vec::new(),
-                journal: None,
-                result: removal.await.map(|()| 0),
-            }
+            Removal { positions, companions: Vec::new(), journal: None, result: removal.await.map(|()| 0) }
         }));
     }
 

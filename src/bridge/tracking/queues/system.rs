@@ -50,6 +50,26 @@ impl SystemQueues {
         Ok(())
     }
 
+    /// Copies a delivered message to the journal, if it is still in `from` and the journal has room.
+    pub(crate) async fn copy_to_journal(&self, from: QueueId, position: Position) {
+        let copy = async {
+            let Some(stored) = self.store.message(from, position)? else { return Ok(()) };
+            let row = NewMessage::plain(self.journal.queue, position.priority(), stored.frame, stored.received_at);
+            let row = NewMessage { queue_quota: self.journal.quota, ..row };
+            self.store.restore_routed(row, None, self.store.route_of(from, position)?).await.map(drop)
+        };
+        match copy.await {
+            Ok(()) => {}
+            Err(StoreError::QueueFull { .. } | StoreError::Full { .. } | StoreError::VolumeFull { .. }) => {
+                self.warn_queue_full(SYSTEM_JOURNAL, "sent messages are not journaled", None);
+            }
+            Err(error) => tracing::warn!(
+                event = "removal_failed", position = %position, reason = %error,
+                "cannot copy a delivered message to the journal"
+            ),
+        }
+    }
+
     /// Moves an undeliverable message to its dead-letter queue. If that is full, the message stays where it is.
     /// Returns the name of the dead-letter queue.
     pub(crate) async fn dead_letter(

@@ -91,6 +91,11 @@ impl Requests {
         PendingRequest { requests: self.clone(), record, is_committed: false }
     }
 
+    /// Lets a request also be found by the id with which it is sent again.
+    pub(crate) fn add_id(&self, former: MessageId, id: MessageId) {
+        self.table().add_key(&former.to_wire(), id.to_wire());
+    }
+
     /// Returns the requester that a message from MSMQ replies to. `is_by_reply_to` describes its route.
     pub(crate) fn requester_of(&self, reply: &UserMessage, is_by_reply_to: bool) -> Option<Requester> {
         if reply.properties.correlation_id == NO_CORRELATION {

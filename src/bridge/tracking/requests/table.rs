@@ -95,6 +95,13 @@ impl RequestTable {
         record
     }
 
+    /// Adds a second record of the request with the key `known`. Only the first counts as unanswered.
+    pub(super) fn add_key(&mut self, known: &CorrelationKey, key: CorrelationKey) {
+        let Some(first) = self.find(known).cloned() else { return };
+        self.changed.insert(self.next_number);
+        self.insert(RequestRecord { number: self.next_number, keys: [key; 2], is_answered: true, ..first });
+    }
+
     /// Returns the latest request with this key.
     pub(super) fn find(&self, key: &CorrelationKey) -> Option<&RequestRecord> {
         self.with_key(key).next()

@@ -128,6 +128,14 @@ async fn rebus_addresses_may_name_an_exchange_or_be_a_list() {
 }
 
 #[tokio::test]
+async fn masstransit_is_told_that_a_queue_without_the_key_is_not_transactional() {
+    let envelope = |address: &str| format!("<envelope><responseAddress>{address}</responseAddress></envelope>");
+    let trip = RoundTrip::start([THERE, TO_REBUS]).await;
+    let request = with(incoming(&envelope("exchange:sales")), &[("Content-Type", "application/vnd.masstransit+xml")]);
+    assert_eq!(trip.back(request).await.properties.body, envelope("msmq://bridge01/sales?tx=false"));
+}
+
+#[tokio::test]
 async fn the_xml_envelope_of_masstransit_is_translated_unless_a_signature_covers_it() {
     let envelope =
         |address: &str| format!("<envelope><message/><responseAddress>{address}</responseAddress></envelope>");

@@ -30,7 +30,7 @@ pub(super) struct Connection {
     pending: HashSet<SequenceKey>,
     order_ack_due: Option<Moment>,
     last_order_ack: Moment,
-    /// Final acknowledgments to repeat on the next session if this one ends.
+    /// Recoverable acknowledgments to repeat on the next session if this one ends.
     in_flight: BTreeMap<SendToken, Outgoing>,
 }
 
@@ -143,11 +143,12 @@ impl Connection {
             (self.order_ack_due, self.last_order_ack) = (None, now);
             self.pending.drain().for_each(|sequence| state.acknowledge(&sequence));
         }
+        state.release_answers();
         let remote = self.session.remote().filter(|remote| state.may_answer_on(*remote, self.is_dialed));
         let Some(outbox) = remote.and_then(|remote| state.outboxes.get_mut(&remote)) else { return };
         for ack in outbox.drain(..outbox.len().min(self.session.window_left())) {
             if ack.recoverable {
-                state.final_acks_sent += 1;
+                state.final_acks_sent += usize::from(ack.alone);
                 self.in_flight.insert(ack.token, ack.clone());
             }
             self.session.send(now, ack).unwrap();

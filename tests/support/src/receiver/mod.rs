@@ -1,5 +1,5 @@
 //! A receiving queue manager that follows MS-MQQB. It shares the codec and the session layer with the bridge, but has its own
-//! duplicate detection, sequence checks, and order and final acknowledgments.
+//! duplicate detection, sequence checks, and administration, order and final acknowledgments.
 //!
 //! It knows a message by its number: that in a label such as `#7`, or else in the first four bytes of the body (big-endian).
 
@@ -41,6 +41,18 @@ pub enum OrderAckMode {
     Timer,
     /// Neither kind is sent until the setting changes.
     Withheld,
+}
+
+/// What the destination queue does with non-transactional messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum QueueCondition {
+    #[default]
+    Open,
+    Transactional,
+    Full,
+    Missing,
+    /// It admits no anonymous sender.
+    Restricted,
 }
 
 pub struct ReferenceReceiver {

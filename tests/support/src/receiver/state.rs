@@ -6,11 +6,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use msmq::session::{Outgoing, SendToken};
 use msmq::wire::{
-    DeliveryMode, FinalAckBody, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TransactionHeader,
-    TxSequenceId, UserHeader, UserMessage, WideText,
+    AckRequest, DeliveryMode, FinalAckBody, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField,
+    TransactionHeader, TxSequenceId, UserHeader, UserMessage, WideText,
 };
 
-use super::{OrderAckMode, guid_of};
+use super::{OrderAckMode, QueueCondition, guid_of};
 
 /// Windows' default `RemoveDuplicateSize` (product note 25).
 const HISTORY_SIZE: usize = 10_000;
@@ -19,8 +19,17 @@ const HISTORY_SIZE: usize = 10_000;
 pub(super) type SequenceKey = (Guid, String);
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent faults")]
 pub struct ReceiverState {
     pub order_acks: OrderAckMode,
+    pub queue: QueueCondition,
+    /// Administration acknowledgments wait, as if their queue could not be reached.
+    pub holds_answers: bool,
+    /// The administration acknowledgments that wait for that, with the queue manager that gets them.
+    pub held_answers: Vec<(Guid, UserMessage)>,
+    /// The non-transactional messages that were not duplicates, whatever became of them.
+    pub judged: usize,
+    pub last_judged: Option<MessageId>,
     /// Contrary to 3.1.5.8.6, a message of an earlier sequence gets no order acknowledgment.
     pub ignores_obsolete: bool,
     /// No packets are read while `highest` is at least this.
@@ -49,7 +58,7 @@ pub struct ReceiverState {
     pub active_sender: Option<Guid>,
     /// The highest number that an order acknowledgment covers.
     pub order_acknowledged: u32,
-    /// Duplicates, and messages out of sequence.
+    /// Duplicates, messages out of sequence, and those that the queue has refused.
     pub discarded: u32,
     pub final_acks_sent: usize,
     pub(super) machine: u8,
@@ -81,7 +90,7 @@ impl ReceiverState {
         let number = number_of(message);
         self.allowance = self.allowance.map(|left| left.saturating_sub(1));
         let (is_accepted, key) = match message.transaction() {
-            None => (self.history.insert(message.id()), None),
+            None => (self.history.insert(message.id()) && self.enqueue(message, sender), None),
             Some(header) => {
                 let key = (message.id().source, message.destination_text().unwrap());
                 self.found_by_guid
@@ -102,6 +111,36 @@ impl ReceiverState {
             self.discarded += 1;
         }
         key
+    }
+
+    /// Returns whether the queue takes a non-transactional message, and answers as its sender has requested (3.1.5.8.2,
+    /// 3.1.5.8.8, 3.1.5.8.10).
+    fn enqueue(&mut self, message: &UserMessage, sender: Guid) -> bool {
+        (self.judged, self.last_judged) = (self.judged + 1, Some(message.id()));
+        let (class, request) = match self.queue {
+            QueueCondition::Open => (MessageClass::ACK_REACH_QUEUE, AckRequest::POSITIVE_ARRIVAL),
+            QueueCondition::Transactional => (MessageClass::NACK_NOT_TRANSACTIONAL_MSG, AckRequest::NEGATIVE_ARRIVAL),
+            QueueCondition::Full => (MessageClass::NACK_Q_EXCEED_QUOTA, AckRequest::NEGATIVE_ARRIVAL),
+            // Without `SendInsecureNacks`, these are not reported (3.1.7.15).
+            QueueCondition::Missing | QueueCondition::Restricted => return false,
+        };
+        if message.properties.ack_request.0 & request != 0 && message.user.admin != QueueField::None {
+            self.last_ordinal += 1;
+            let id = MessageId { source: guid_of(self.machine), ordinal: self.last_ordinal };
+            self.held_answers.push((sender, administration_ack(id, message, class)));
+        }
+        self.queue == QueueCondition::Open
+    }
+
+    pub(super) fn release_answers(&mut self) {
+        if self.holds_answers {
+            return;
+        }
+        for (sender, answer) in self.held_answers.drain(..) {
+            let (token, packet) = (SendToken(answer.id().ordinal.into()), answer.to_packet().unwrap());
+            let answer = Outgoing { token, packet, recoverable: answer.is_recoverable(), alone: false };
+            self.outboxes.entry(sender).or_default().push_back(answer);
+        }
     }
 
     /// Sends the final acknowledgments for the messages that it has kept.
@@ -149,6 +188,19 @@ fn number_of(message: &UserMessage) -> u32 {
     let label = message.properties.label.as_ref().map_or_default(ToString::to_string);
     let in_label = label.strip_prefix('#').and_then(|number| number.parse().ok());
     in_label.unwrap_or_else(|| u32::from_be_bytes(*message.properties.body.first_chunk().unwrap()))
+}
+
+/// 3.1.7.15.
+fn administration_ack(id: MessageId, about: &UserMessage, class: MessageClass) -> UserMessage {
+    let mut ack = UserMessage::new(id, about.user.sent_time, Guid::NULL, about.user.admin.clone());
+    ack.delivery = about.delivery.clone();
+    ack.user.response = QueueField::naming(&about.destination().unwrap(), Guid::NULL).unwrap();
+    ack.properties.class = class;
+    ack.properties.correlation_id = about.id().to_wire();
+    if class.is_negative() && !about.is_encrypted() {
+        ack.properties.set_body(about.properties.body.clone(), 0);
+    }
+    ack
 }
 
 /// Builds an order or final acknowledgment packet (2.2.4, 2.2.5).

@@ -10,11 +10,14 @@ use crate::bridge::operator::queue_admin::QueueAdmin;
 use crate::bridge::operator::queue_admin::move_refusal::MoveRefusal;
 use crate::bridge::operator::queue_admin::naming::is_same_name;
 use crate::bridge::operator::queue_admin::origin::sends_to;
+use crate::bridge::routes::outgoing_marks::{OutgoingMarks, may_check_arrival};
 use crate::bridge::routes::return_entry::{ReturnEntry, routes_to};
-use crate::bridge::services::stored::deadline;
+use crate::bridge::services::stored::{deadline, read_packet};
+use crate::bridge::tracking::ids::renumbering::renumber;
+use crate::bridge::tracking::queues::outgoing::Retention;
 use crate::bridge::translate::encode;
 use crate::config::Destination;
-use crate::mqqb::wire::{FormatName, MessageClass, TransactionHeader, UserMessage};
+use crate::mqqb::wire::{FormatName, MessageClass, UserMessage};
 use crate::protected_packet::{ProtectedPacket, RequiredProtection};
 use crate::store::{Change, NewMessage, ProtectedRow, QueueId, Requeue};
 
@@ -89,6 +92,15 @@ impl QueueAdmin {
         }
     }
 
+    /// Gives a message a new id if Windows has noted its own. The reply to a request may then name either.
+    pub(super) async fn renumber_if_known(&self, candidate: &Candidate<'_>, message: &mut UserMessage) {
+        if candidate.has_known_id() && !candidate.selector.dry_run {
+            let id = self.preparer_parts.ordinals.next().await;
+            self.preparer_parts.requests.add_id(message.id(), id);
+            renumber(message, id);
+        }
+    }
+
     /// Builds the move that sends a message again, as `packet`. A transactional one gets a new sequence number, which
     /// is derived from the row's position.
     pub(in crate::bridge::operator::queue_admin) fn resend(
@@ -99,15 +111,23 @@ impl QueueAdmin {
         route: Option<&str>,
     ) -> Result<Requeue, MoveRefusal> {
         let stored = candidate.stored;
-        let message = candidate.message().ok_or(MoveRefusal::Unreadable)?;
-        if message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK)) {
-            self.outgoing.keep_until_final(to).map_err(MoveRefusal::other)?;
+        let message = read_packet(packet.bytes()).map_err(MoveRefusal::other)?;
+        let (former, sender) = (OutgoingMarks::from_bits(stored.marks), route.and_then(|name| self.return_route(name)));
+        let checks_arrival = sender.as_ref().map_or(former.checks_arrival, |it| it.config.to.checks_arrival);
+        let marks = OutgoingMarks {
+            checks_arrival: checks_arrival && may_check_arrival(&message),
+            is_request: false,
+            ..former
+        };
+        if let Some(retention) = Retention::of(&message, marks, sender.map_or(quota, |it| it.config.to.quota)) {
+            self.outgoing.retain(to, retention).map_err(MoveRefusal::other)?;
         }
+        self.outgoing.by_number(to.number()).inspect(|queue| queue.copies().ask_next());
         let change = if *packet.bytes() == stored.frame {
-            Change::Marks(stored.marks)
+            Change::Marks(marks.to_bits())
         } else {
             let row = NewMessage::plain(to, message.base.priority(), Bytes::new(), self.services.clock.unix_now());
-            let row = NewMessage { marks: stored.marks, queue_quota: quota, ..row };
+            let row = NewMessage { marks: marks.to_bits(), queue_quota: quota, ..row };
             Change::Replace(Box::new(ProtectedRow::new(packet, row)))
         };
         Ok(Requeue { position: stored.position, to, quota, change, route: route.map(str::to_owned) })

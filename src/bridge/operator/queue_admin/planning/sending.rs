@@ -15,7 +15,7 @@ use crate::bridge::services::queue_names::{PREFIX, SYSTEM_JOURNAL};
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::bridge::to_msmq::preparing::Preparer;
 use crate::bridge::tracking::queues::outgoing::QueuePurpose;
-use crate::bridge::translate::JournalCopy;
+use crate::bridge::translate::{JournalCopy, make_transactional};
 use crate::config::Delivery;
 use crate::config::queue_name::check_destination;
 use crate::mqqb::wire::{FormatName, Guid, QueueField, UserMessage};
@@ -61,6 +61,14 @@ impl QueueAdmin {
         self.check_sending(candidate)?;
         check_destination(&current.to_string()).map_err(MoveRefusal::Other)?;
         let mut message = UserMessage::clone(message);
+        self.renumber_if_known(candidate, &mut message).await;
+        // A transactional queue refuses other messages, and the remedy is to change the route.
+        if let Some(config) = route.as_ref().map(|route| &route.config)
+            && config.to.delivery == Some(Delivery::Transactional)
+            && candidate.has_known_id()
+        {
+            make_transactional(&mut message, config);
+        }
         if let Some(config) = route.as_ref().map(|route| &route.config).filter(|_| is_changed) {
             if (config.to.delivery == Some(Delivery::Transactional)) != message.transaction().is_some() {
                 return Err(MoveRefusal::OtherDelivery { route: config.name.clone() });

@@ -7,7 +7,9 @@ use connector_api::{Fault, FaultKind};
 
 use super::diagnosis::Diagnosis;
 use super::observations::{ConnectorFault, DestinationFault, Observations, RouteFault, StoreFault, WaitingPlace};
-use super::{Audience, Problem, broker_settings, conflicts, kept, named_routes, refusals, stalls, turned_away};
+use super::{
+    Audience, Problem, broker_settings, conflicts, kept, named_routes, refusals, silence, stalls, turned_away,
+};
 use crate::bridge::operator::status::refusals::RECENT;
 use crate::bridge::operator::status::report::QueueStatus;
 use crate::bridge::operator::status::route_health::Obstacle;
@@ -45,6 +47,7 @@ pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
     let destinations = destinations.filter(|it| !it.fault.as_ref().is_some_and(|why| follows_from_store(why, seen)));
     let by_cause = grouped(destinations, destination_key);
     problems.extend(by_cause.into_iter().filter_map(|(key, faults)| destination(&key, &faults, seen)));
+    problems.extend(silence::problem(seen));
     problems.extend(seen.directory.as_ref().map(|fault| directory(fault, seen.audience)));
     problems.extend(turned_away::problems(seen));
     problems.extend(seen.conflicts.iter().map(conflicts::problem));

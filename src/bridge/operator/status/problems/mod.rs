@@ -13,6 +13,7 @@ pub(super) mod lifecycle;
 mod observations;
 mod older_report;
 mod refusals;
+mod silence;
 mod stalls;
 #[cfg(test)]
 mod tests;

@@ -15,9 +15,10 @@ use crate::bridge::operator::status::brokers::BrokerReview;
 use crate::bridge::operator::status::report::{ConnectorStatus, DirectoryStatus, QueueStatus};
 use crate::bridge::operator::status::route_health::{Obstacle, RouteHealth};
 use crate::bridge::routes::active_routes::ActiveRoutes;
+use crate::bridge::routes::return_entry::routes_to;
 use crate::bridge::services::queue_names::{FAILED, PREFIX};
 use crate::bridge::tracking::queues::outgoing::stall::Stall;
-use crate::bridge::tracking::queues::outgoing::status::OutgoingStatus;
+use crate::bridge::tracking::queues::outgoing::status::{OutgoingStatus, Silence};
 use crate::config::{Acknowledge, Destination};
 use crate::mqqb::Moment;
 use crate::net::TurnedAway;
@@ -43,6 +44,8 @@ pub(super) struct Observations {
     pub(super) reviews: BTreeMap<String, BrokerReview>,
     pub(super) routes: Vec<RouteFault>,
     pub(super) destinations: Vec<DestinationFault>,
+    /// With the routes that send there.
+    pub(super) silences: Vec<(Silence, Vec<String>)>,
     /// Why undeliverable messages can't leave their outgoing queues.
     pub(super) stranded_by: Option<StoreError>,
     pub(super) stalls: Stalls,
@@ -153,6 +156,7 @@ impl BridgeView {
             reviews: self.reviews.all().clone(),
             routes,
             destinations,
+            silences: self.silences(&active),
             stranded_by: self.internal.outgoing.stranded_by(),
             stalls,
             takeovers: takeover_reasons(&active, audience),
@@ -267,6 +271,14 @@ impl BridgeView {
             DestinationFault { stall: stalls.get(&queue.destination).copied(), is_former, routes, queue, fault }
         };
         troubled.into_iter().map(fault).collect()
+    }
+
+    fn silences(&self, active: &ActiveRoutes) -> Vec<(Silence, Vec<String>)> {
+        let with_routes = |silence: Silence| {
+            let routes = routes_to(active.return_routes.iter().map(|route| &route.config), &silence.destination);
+            (silence, routes.into_iter().map(|route| route.name.clone()).collect())
+        };
+        self.internal.outgoing.silences().into_iter().map(with_routes).collect()
     }
 
     fn occupied_queues(&self) -> Vec<QueueStatus> {

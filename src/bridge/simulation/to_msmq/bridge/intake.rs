@@ -7,7 +7,7 @@ use rand::RngExt;
 use super::gatekeeping::RouteGate;
 use super::ledger_link::TakeoverSession;
 use super::{Io, LedgerLink, Refusal, Route, Write};
-use crate::bridge::routes::authentication_flags::AuthenticationFlags;
+use crate::bridge::routes::outgoing_marks::OutgoingMarks;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::simulation::to_msmq::broker::place;
 use crate::bridge::simulation::to_msmq::disk::{Disk, queue_of_gone_client};
@@ -459,7 +459,7 @@ impl Intake {
     fn store(&self, prepared_message: PreparedMessage<Box<UserMessage>>, io: &mut Io<'_>) {
         let PreparedMessage { number, queue, ref content, .. } = prepared_message;
         let record = io.tracker.on_storing(number, queue, content.id()).unwrap();
-        let marks = if self.options.keep_expired { AuthenticationFlags::KEEP_EXPIRED } else { 0 };
+        let marks = OutgoingMarks { keeps_failed: self.options.keep_expired, ..OutgoingMarks::default() }.to_bits();
         let stream = self.stream.clone();
         io.writes.push_back(Write::Store(Submission {
             prepared_message,

@@ -128,7 +128,6 @@ impl<'a> Burst<'a> {
                 .map(|message| tracker.on_storing(message.number, message.queue, message.content.id))
                 .collect()
         });
-        let marks = task.route.marks();
         let (now, mut last_queue) = (task.services.clock.unix_now(), None);
         let (mut submitted, mut deliveries) = (Vec::with_capacity(messages.len()), Vec::with_capacity(messages.len()));
         let route = Arc::<str>::from(task.route.config.name.as_str());
@@ -143,10 +142,10 @@ impl<'a> Burst<'a> {
             last_queue.take_if(|(last, _)| *last != queue);
             let (_, counts_too) = *last_queue.get_or_insert_with(|| {
                 task.note_queue(queue);
-                (queue, task.outgoing.kept_until_final(queue))
+                (queue, task.outgoing.counted_with(queue))
             });
             let message = NewMessage {
-                marks,
+                marks: prepared.content.marks.to_bits(),
                 queue_quota: task.route.config.to.quota,
                 counts_too,
                 stream: Some(gathered.stream.clone()),

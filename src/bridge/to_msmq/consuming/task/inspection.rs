@@ -117,7 +117,7 @@ impl ConsumerTask {
         let (store, to) = (&self.services.store, &self.route.config.to);
         let filled = gate.history().full_queues.iter().filter(|_| to.queue == Destination::ReplyTo).copied();
         for queue in filled.map(QueueId).chain([self.fixed_queue().unwrap_or(QueueId::ABSENT)]) {
-            store.check_high_water(queue, self.outgoing.kept_until_final(queue), to.quota)?;
+            store.check_high_water(queue, self.outgoing.counted_with(queue), to.quota)?;
         }
         gate.needed_space().map_or(Ok(()), |bytes| store.check_volume(bytes))
     }

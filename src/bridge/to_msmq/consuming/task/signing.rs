@@ -6,6 +6,7 @@ use connector_api::Fault;
 use tokio::task::JoinHandle;
 
 use crate::bridge::encryption::protector::ProtectError;
+use crate::bridge::routes::outgoing_marks::OutgoingMarks;
 use crate::bridge::to_msmq::consuming::consumer::PreparedMessage;
 use crate::bridge::to_msmq::preparing::{Frame, PreparedPacket};
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueueGuard;
@@ -24,6 +25,7 @@ pub(super) struct Packet {
     pub(super) id: MessageId,
     pub(super) priority: u8,
     pub(super) kind: Kind,
+    pub(super) marks: OutgoingMarks,
     pub(super) frame: FrameState,
     pub(super) request: Option<Box<PendingRequest>>,
     /// Keeps the queue from being dropped as idle while the packet waits for space.
@@ -33,7 +35,7 @@ pub(super) struct Packet {
 impl Packet {
     /// Begins to sign it, if it lacks its signature.
     pub(super) fn new(prepared: PreparedPacket, in_use: Option<OutgoingQueueGuard>) -> Self {
-        let PreparedPacket { message, packet, request, .. } = prepared;
+        let PreparedPacket { message, packet, marks, request, .. } = prepared;
         let kind = match message.delivery {
             DeliveryMode::Express => Kind::Express,
             DeliveryMode::Recoverable => Kind::Recoverable,
@@ -44,7 +46,7 @@ impl Packet {
             Frame::Unsigned { .. } => FrameState::Signing(tokio::spawn(packet.finish())),
         };
         let request = request.ok().flatten().map(Box::new);
-        Self { id: message.id(), priority: message.base.priority(), kind, frame, request, _in_use: in_use }
+        Self { id: message.id(), priority: message.base.priority(), kind, marks, frame, request, _in_use: in_use }
     }
 }
 
@@ -121,6 +123,7 @@ mod tests {
             id: MessageId { source: Guid::NULL, ordinal: 1 },
             priority: 3,
             kind: Kind::Express,
+            marks: OutgoingMarks::default(),
             frame: FrameState::Signing(tokio::spawn(signing)),
             request: None,
             _in_use: None,

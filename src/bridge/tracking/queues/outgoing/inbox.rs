@@ -1,9 +1,12 @@
-//! Order and final acknowledgments that wait to be applied to an outgoing queue.
+//! Acknowledgments that wait to be applied to an outgoing queue.
 
 use std::sync::{MutexGuard, PoisonError};
 
 use super::queue::OutgoingQueue;
-use crate::mqqb::wire::{FinalAckBody, MessageClass, OrderAckBody, TxSequenceId, UserKind, UserMessage};
+use crate::bridge::routes::admission::{ARRIVAL_ACKS, is_private};
+use crate::mqqb::wire::{
+    FinalAckBody, FormatName, MessageClass, MessageId, OrderAckBody, TxSequenceId, UserKind, UserMessage,
+};
 use crate::net::{Peer, SettlementHandle};
 
 /// An acknowledgment of transactional messages that the bridge sent.
@@ -37,6 +40,29 @@ impl Acknowledgment {
     }
 }
 
+/// An administration acknowledgment that the bridge has asked for on its own account.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Answer {
+    pub(crate) message: MessageId,
+    pub(crate) class: MessageClass,
+}
+
+impl Answer {
+    /// Accepts any name for this machine, because the bridge's names may have changed since it asked.
+    pub(crate) fn read(message: &UserMessage) -> Option<Self> {
+        let class = message.properties.class;
+        let is_answer = class.is_acknowledgment()
+            && matches!(message.destination(), Some(FormatName::Direct(name)) if is_private(&name, ARRIVAL_ACKS));
+        is_answer.then(|| Self { message: MessageId::from_wire(message.properties.correlation_id), class })
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum PendingAck {
+    Transactional(Acknowledgment),
+    Administration(Answer),
+}
+
 /// Settles an acknowledgment with its sender. `None` if another bridge has received it.
 #[derive(Debug)]
 pub(crate) struct Verdict(pub(crate) Option<SettlementHandle>);
@@ -58,11 +84,11 @@ impl Verdict {
 }
 
 /// Acknowledgments that wait for the current batch; `None` while there is no batch. Sessions bound their number.
-pub(crate) type PendingAcks = Option<Vec<(Acknowledgment, Peer, Verdict)>>;
+pub(crate) type PendingAcks = Option<Vec<(PendingAck, Peer, Verdict)>>;
 
 impl OutgoingQueue {
     /// Returns whether the caller has to process the inbox.
-    pub(crate) fn enqueue(&self, acknowledgment: Acknowledgment, peer: Peer, verdict: Verdict) -> bool {
+    pub(crate) fn enqueue(&self, acknowledgment: PendingAck, peer: Peer, verdict: Verdict) -> bool {
         let mut inbox = self.inbox();
         let was_idle = inbox.is_none();
         inbox.get_or_insert_default().push((acknowledgment, peer, verdict));

@@ -1,6 +1,7 @@
 //! The table of outgoing queues: one durable, ordered queue for each remote destination. `sending` sends from them.
 
 mod ack_requesters;
+pub(crate) mod copies;
 pub(crate) mod inbox;
 pub(crate) mod queue;
 pub(crate) mod stall;
@@ -18,6 +19,7 @@ use tokio::sync::mpsc;
 use self::ack_requesters::AckRequesters;
 use self::queue::{OutgoingQueue, OutgoingQueueGuard};
 use crate::bridge::routes::admission::Admission;
+use crate::bridge::routes::outgoing_marks::OutgoingMarks;
 use crate::bridge::services::Services;
 use crate::bridge::services::peers::order_queue::is_order_queue;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
@@ -26,8 +28,8 @@ use crate::bridge::tracking::ids::rollback::EpochWatch;
 use crate::config::check_sendable;
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequenceNumbering;
-use crate::mqqb::wire::{FormatName, Guid};
-use crate::store::{QueueId, StoreError};
+use crate::mqqb::wire::{FormatName, Guid, TransactionHeader, UserMessage};
+use crate::store::{Position, QueueId, Reason, SetAside, StoreError, TransferItem};
 
 /// Yields each outgoing queue once, when it needs a sender task.
 pub(crate) type OpenedQueues = mpsc::UnboundedReceiver<Arc<OutgoingQueue>>;
@@ -71,6 +73,33 @@ pub(crate) enum QueuePurpose {
     OrderAcknowledgments,
     /// Final acknowledgments for messages refused on arrival. Any peer can cause these, under any machine's GUID.
     Refusals,
+}
+
+/// Why a message stays in `sent:` after Windows has acknowledged its receipt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Retention {
+    UntilFinalAck,
+    /// Unless the copies reach this quota.
+    UntilAnswer {
+        quota: u64,
+    },
+}
+
+impl Retention {
+    /// `quota` is `to.quota` of the message's route.
+    pub(crate) fn of(message: &UserMessage, marks: OutgoingMarks, quota: u64) -> Option<Self> {
+        match message.transaction() {
+            Some(header) => header.has(TransactionHeader::FINAL_ACK).then_some(Self::UntilFinalAck),
+            None => marks.checks_arrival.then_some(Self::UntilAnswer { quota }),
+        }
+    }
+
+    fn apply_to(self, queue: &OutgoingQueue) {
+        match self {
+            Self::UntilFinalAck => queue.awaits_final_acks.store(true, Ordering::Relaxed),
+            Self::UntilAnswer { quota } => queue.sent_quota.store(quota, Ordering::Relaxed),
+        }
+    }
 }
 
 /// Why an outgoing queue cannot be created for a destination.
@@ -148,22 +177,22 @@ impl OutgoingQueues {
     }
 
     /// Returns the outgoing queue of a route's destination, and creates what it lacks without blocking the caller's task.
-    /// `awaits_final` is whether sent messages are [kept](Self::keep_until_final).
     pub(crate) async fn for_messages(
         &self,
         name: &FormatName,
-        awaits_final: bool,
+        retention: Option<Retention>,
     ) -> Result<QueueId, OutgoingQueueError> {
         if let Some(queue) = self.locked().by_name.get(&DestinationKey::of(name))
-            && (!awaits_final || queue.sent_queue.get().is_some())
+            && (retention.is_none() || queue.sent_queue.get().is_some())
         {
+            retention.inspect(|retention| retention.apply_to(queue));
             queue.note_use(self.0.services.clock.now());
             return Ok(queue.id);
         }
         let (this, name) = (self.clone(), name.clone());
         let create = move || {
             let queue = this.queue(&name, QueuePurpose::Messages)?;
-            if awaits_final { this.keep_until_final(queue).map(|()| queue) } else { Ok(queue) }
+            retention.map_or(Ok(()), |retention| this.retain(queue, retention)).map(|()| queue)
         };
         tokio::task::spawn_blocking(create)
             .await
@@ -212,22 +241,40 @@ impl OutgoingQueues {
         Ok(Some(requester))
     }
 
-    /// Creates the queue that keeps this queue's sent messages until their final acknowledgments. The first call blocks
-    /// for a store commit.
+    /// Creates the queue that keeps this queue's sent messages. The first call blocks for a store commit.
     ///
     /// # Errors
     /// Fails if the store cannot create the queue.
-    pub(crate) fn keep_until_final(&self, queue: QueueId) -> Result<(), OutgoingQueueError> {
+    pub(crate) fn retain(&self, queue: QueueId, retention: Retention) -> Result<(), OutgoingQueueError> {
         let Some(queue) = self.by_number(queue.number()) else { return Ok(()) };
         if queue.sent_queue.get().is_none() {
             let _ = queue.sent_queue.set(self.0.services.store.open_queue(&format!("{FINAL_PREFIX}{}", queue.name))?);
         }
+        retention.apply_to(&queue);
         Ok(())
     }
 
-    /// Returns the queue in which this queue's sent messages wait for their final acknowledgments, if it exists.
-    pub(crate) fn kept_until_final(&self, queue: QueueId) -> Option<QueueId> {
-        self.by_number(queue.number()).and_then(|queue| queue.sent_queue.get().copied())
+    /// Returns the queue of this queue's sent messages, if they can stop a route at its quota. Mere copies are dropped
+    /// instead.
+    pub(crate) fn counted_with(&self, queue: QueueId) -> Option<QueueId> {
+        let queue = self.by_number(queue.number())?;
+        let counts = queue.awaits_final_acks.load(Ordering::Relaxed) || queue.stranded_by().is_some();
+        queue.sent_queue.get().copied().filter(|_| counts)
+    }
+
+    /// Leaves a failed message in `sent`, where it blocks no other, until the queue's sender can dead-letter it. The
+    /// reason goes on disk, because the destination does not repeat it.
+    pub(crate) async fn strand(
+        &self,
+        queue: &OutgoingQueue,
+        position: Position,
+        sent: QueueId,
+        why: SetAside,
+    ) -> Result<(), StoreError> {
+        let item = TransferItem { position, is_repeat: false, companions: Vec::new() };
+        self.0.services.store.move_one(sent, sent, item, Reason::Set(why), u64::MAX).await?;
+        queue.may_have_refused.store(true, Ordering::SeqCst);
+        Ok(())
     }
 
     pub(crate) fn by_number(&self, number: u32) -> Option<Arc<OutgoingQueue>> {
@@ -346,11 +393,11 @@ impl OutgoingQueues {
         self.0.services.counters.outward.sent(count as u64);
     }
 
-    fn by_name(&self, name: &FormatName) -> Option<Arc<OutgoingQueue>> {
+    pub(crate) fn by_name(&self, name: &FormatName) -> Option<Arc<OutgoingQueue>> {
         self.locked().by_name.get(&DestinationKey::of(name)).cloned()
     }
 
-    fn all(&self) -> Vec<Arc<OutgoingQueue>> {
+    pub(crate) fn all(&self) -> Vec<Arc<OutgoingQueue>> {
         self.locked().by_name.values().cloned().collect()
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::copies::Copies;
 use super::inbox::PendingAcks;
 use super::stall::StallTimer;
 use super::state::{OutgoingState, State};
@@ -33,7 +34,7 @@ pub(crate) struct OutgoingQueue {
     stranded_by: Mutex<Option<StoreError>>,
     pub(super) stall: Mutex<StallTimer>,
     sequence: Mutex<OutgoingSequence>,
-    /// The peer that transactional messages were last sent to since startup.
+    /// The peer that was last sent a message which it has to answer, since startup.
     recipient: Mutex<Option<Peer>>,
     /// The session in use.
     current_session: Mutex<CurrentSession>,
@@ -42,8 +43,14 @@ pub(crate) struct OutgoingQueue {
     pub(crate) disposal: tokio::sync::Mutex<()>,
     /// Wakes the sender task after an acknowledgment.
     pub(crate) progress: Notify,
-    /// The queue that keeps sent messages until their final acknowledgment. Created on first use.
+    /// The queue that keeps sent messages until Windows reports what became of them. Created on first use.
     pub(crate) sent_queue: OnceLock<QueueId>,
+    /// Whether `sent_queue` may hold transactional messages.
+    pub(crate) awaits_final_acks: AtomicBool,
+    /// Its other messages.
+    copies: Mutex<Copies>,
+    /// `to.quota` of the last route that has used it.
+    pub(crate) sent_quota: AtomicU64,
     /// The reader lock, which the sender task holds while messages are in flight.
     pub(crate) reader_lock: ReaderLock,
     /// When the queue was last looked up, or one of its messages was acknowledged.
@@ -93,6 +100,9 @@ impl OutgoingQueue {
             disposal: tokio::sync::Mutex::default(),
             progress: Notify::new(),
             sent_queue: sent_queue.map_or_default(OnceLock::from),
+            awaits_final_acks: AtomicBool::new(false),
+            copies: Mutex::default(),
+            sent_quota: AtomicU64::new(u64::MAX),
             reader_lock: ReaderLock::new(),
             last_used: Mutex::new(now),
             holders: AtomicUsize::new(0),
@@ -108,6 +118,10 @@ impl OutgoingQueue {
     /// Why undeliverable messages can't leave this queue or its `sent_queue`, while there are any.
     pub(crate) fn stranded_by(&self) -> MutexGuard<'_, Option<StoreError>> {
         self.stranded_by.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn copies(&self) -> MutexGuard<'_, Copies> {
+        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn note_use(&self, now: Moment) {

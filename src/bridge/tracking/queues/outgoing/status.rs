@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use connector_api::Fault;
 use serde::{Deserialize, Serialize};
@@ -54,7 +55,34 @@ pub struct OutgoingStatus {
     pub next_resend_s: Option<u64>,
 }
 
+/// A destination that has left a request for an acknowledgment unanswered.
+#[derive(Debug)]
+pub(crate) struct Silence {
+    pub(crate) destination: String,
+    pub(crate) duration: Duration,
+    /// The copies that are in `sent:`, and those that were dropped.
+    pub(crate) kept: u64,
+    pub(crate) dropped: u64,
+    /// Where Windows has to send its answers.
+    pub(crate) answer_address: Option<String>,
+}
+
 impl OutgoingQueues {
+    pub(crate) fn silences(&self) -> Vec<Silence> {
+        let silence = |queue: Arc<OutgoingQueue>| {
+            let copies = queue.copies();
+            let (since, dropped) = copies.silence()?;
+            Some(Silence {
+                destination: queue.name.to_string(),
+                duration: self.0.services.clock.now().saturating_since(since),
+                kept: self.0.services.store.depth(*queue.sent_queue.get()?).messages,
+                dropped,
+                answer_address: copies.answer_address.clone(),
+            })
+        };
+        self.all().into_iter().filter_map(silence).collect()
+    }
+
     /// Returns the status of each outgoing queue, sorted by destination.
     pub(crate) fn report(&self, now: u64) -> Vec<OutgoingStatus> {
         let mut report = self.statuses(&self.all(), now);
@@ -109,7 +137,8 @@ impl OutgoingQueues {
             _ => (None, None, 0),
         };
         let sequence = queue.sequence();
-        let kept = queue.sent_queue.get().map(|kept| self.0.services.store.depth(*kept).messages);
+        let sent_queue = queue.sent_queue.get().filter(|_| queue.awaits_final_acks.load(Ordering::Relaxed));
+        let kept = sent_queue.map(|kept| self.0.services.store.depth(*kept).messages);
         let resend_in = sequence.due().map(|due| due.saturating_since(self.0.services.clock.now()).as_secs());
         OutgoingStatus {
             last_acknowledged: sequence.last_acknowledged(),
