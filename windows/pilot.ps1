@@ -44,6 +44,8 @@ $Causes = @{
     KeptId = 'Windows drops messages that carry an id it issued itself. Set message_id = "new" in [to] of routes/pilot-answers.toml.', 'guarantees.md#message-ids'
     Acknowledgment = 'The bridge withheld an acknowledgment (insecure_nacks), or Windows did not accept it.', 'guarantees.md#withheld-acknowledgments'
     FinalAcknowledgment = 'Windows did not receive or did not accept the final acknowledgment.', 'guarantees.md#transactional-messages'
+    ArrivalReport = 'Windows cannot connect to that address on TCP 1801. Open the firewall, or, if the address is translated, list the one that Windows can reach first in accept_as of mqbridge.toml.', 'pilot.md#arrivals-and-refusals'
+    RefusalReport = 'If the row "arrival reported" is ok, Windows does not report a full queue, or the bridge ignores that report. Otherwise see that row.', 'pilot.md#arrivals-and-refusals'
     Changed = 'A route changes messages, or Windows and the bridge interpret the protocol differently.', 'pilot.md#capture-and-report'
     Order = 'A queue "pilot*" in RabbitMQ has a second consumer.', 'troubleshooting.md#messages-are-out-of-order'
     Refused = 'The bridge does not have the pilot routes, or has a different name. Its log gives the reason.', 'troubleshooting.md#refused'
@@ -229,15 +231,19 @@ function Send-Probe([hashtable] $With = @{}, [string] $To = $State.To, [int] $Si
     @{ Id = $message.Id; Sent = $sent; With = $With; Awaited = @('ReachQueue', 'Receive', 'echo'); Echo = $null }
 }
 
+function Receive-Answer([string] $Path, [string[]] $Missing, [timespan] $Wait) {
+    try {
+        $Queues[$Path].Receive($Wait)
+    } catch {
+        if ((Get-ErrorCode $_) -ne 'IOTimeout') { throw }
+        Exit-SilentRow $Missing $Wait
+    }
+}
+
 # Waits for the echo and the acknowledgments of each probe. Drops duplicates and late answers.
 function Wait-Answer([hashtable[]] $Probes, [timespan] $Wait = $Timeout, [string] $Path = $AnswerPath) {
     while ($open = @($Probes | Where-Object { $_.Awaited })) {
-        try {
-            $answer = $Queues[$Path].Receive($Wait)
-        } catch {
-            if ((Get-ErrorCode $_) -ne 'IOTimeout') { throw }
-            Exit-SilentRow $open[0].Awaited $Wait
-        }
+        $answer = Receive-Answer $Path $open[0].Awaited $Wait
         if ([string] $answer.Acknowledgment -eq 'None') { Confirm-Echo $open $answer } else { Confirm-Acknowledgment $open $answer }
     }
 }
@@ -409,6 +415,51 @@ function Test-Option {
         $probe = Send-Probe @{ UseDeadLetterQueue = $true; AcknowledgeType = 'None' } -To $unknown -Transaction $Single
         if (-not (Receive-Copy $deadLetters $probe.Id $Timeout)) { Exit-Row FinalAcknowledgment 'no dead letter' }
     }
+    Invoke-Row 'arrival reported' { Test-Report ArrivalReport }
+    Invoke-Row 'refusal reported' { Test-Report RefusalReport -Refused }
+}
+
+# The bridge's first message to a queue is a request for a positive acknowledgment. The next request follows an
+# acknowledgment, or 5 seconds without one. So two requests within less time prove that Windows has reached the bridge.
+# With -Refused, the first message exceeds the quota of the queue, so its acknowledgment is a negative one.
+function Test-Report([string] $Kind, [switch] $Refused) {
+    $window = [timespan]::FromSeconds(4.5)
+    $to = Get-DirectName $Bridge 'private$\pilot-new-id'
+    $silences = 0
+    foreach ($attempt in 1..5) {
+        # A new queue, so that no acknowledgment of an earlier message counts.
+        $path = "$AnswerPath-$($State.Serial)"
+        Open-AnswerQueue $path $false
+        $Queues[$path].MaximumQueueSize = 16
+        $with = @{ ResponseQueue = Open-Queue (Get-DirectName $ReplyTo $path); AdministrationQueue = $null; AcknowledgeType = 'None' }
+        $requests = $others = 0
+        $watch = [Diagnostics.Stopwatch]::StartNew()
+        if ($Refused) {
+            $null = Send-Probe $with -To $to -Size 64KB
+            $requests = 1
+        }
+        do {
+            $null = Send-Probe $with -To $to
+            $echo = Receive-Answer $path 'echo' $Timeout
+            if ($echo.BodyStream.Length -eq 64KB) { Exit-Row Changed 'delivered in spite of the quota' }
+            if ($null -eq $echo.AdministrationQueue) { Exit-Row Skipped 'the answer asks for no acknowledgment' }
+            $address = $echo.AdministrationQueue.FormatName.Split('\')[0]
+            if ($echo.AcknowledgeType.HasFlag([System.Messaging.AcknowledgeTypes]::PositiveArrival)) {
+                $requests += 1
+            } else {
+                $others += 1
+                Start-Sleep -Milliseconds 250
+            }
+            if ($requests -eq 2 -and $watch.Elapsed -lt $window) {
+                $State.Used['address'] = $address
+                return
+            }
+        } while ($watch.Elapsed -lt $window)
+        # One message can leave the bridge before Windows has seen the request.
+        if ($others -ge 2) { $silences += 1 }
+        if ($silences -eq 2) { Exit-Row $Kind "no acknowledgment has reached the bridge at $address" }
+    }
+    Exit-Row Skipped 'messages come back too slowly to tell'
 }
 
 # Saves the user's MSMQ signing certificate to a file, and returns the commands that add it to the bridge.

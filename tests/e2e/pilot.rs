@@ -14,6 +14,7 @@ mod queue_manager;
 #[path = "../../crates/msmq/examples/receiver.rs"]
 #[expect(dead_code, reason = "its main is not called")]
 mod receiver;
+mod reports;
 mod workflow;
 
 use std::fs;
@@ -167,7 +168,7 @@ fn every_row_passes() {
     let Some(mut pilot) = PilotFixture::new() else { return };
     let outcome = pilot.run(&format!("-Bridge bridge01 -PublicQueue {PUBLIC_QUEUE} -Capture"));
     assert_eq!(outcome.code, 0);
-    assert!(outcome.said.contains("41 ok, 0 failed, 0 skipped"));
+    assert!(outcome.said.contains("43 ok, 0 failed, 0 skipped"));
     for (what, used) in [
         ("transparent route", ""),
         ("signed with SHA-1", "SHA-1"),
@@ -317,6 +318,7 @@ fn the_example_receiver_answers_the_pilot() {
     until("the receiver listens", || TcpStream::connect(pilot.address).is_ok());
     let outcome = pilot.run("-Bridge bridge01 -SkipRestart -Skip 'signed*'");
     assert_eq!((outcome.code, outcome.with("ok").len()), (0, 27));
+    assert_eq!(outcome.said.matches("the answer asks for no acknowledgment").count(), 2);
 }
 
 #[test]

@@ -250,7 +250,7 @@ namespace System.Messaging
 
     public class MessagePropertyFilter
     {
-        public bool Acknowledgment = true, Body = true, Id = true, Label = true;
+        public bool AcknowledgeType = true, Acknowledgment = true, AdministrationQueue = true, Body = true, Id = true, Label = true;
         public bool AppSpecific, CorrelationId, Extension, Priority, SenderCertificate, SenderId, TimeToBeReceived;
         public bool Authenticated, EncryptionAlgorithm, HashAlgorithm, UseEncryption;
 
@@ -290,7 +290,11 @@ namespace System.Messaging
         public bool Authenticate => (bool?)Settings["authenticate"] ?? false;
         public EncryptionRequired EncryptionRequired => Enum.Parse<EncryptionRequired>((string)Settings["privacy"] ?? "Optional");
         public long MaximumJournalSize => uint.MaxValue;
-        public long MaximumQueueSize => (long?)Settings["quota"] ?? uint.MaxValue;
+        public long MaximumQueueSize
+        {
+            get => (long?)Settings["quota"] ?? uint.MaxValue;
+            set => Call(new { call = "quota", name = FormatName, kilobytes = value });
+        }
         public string MulticastAddress => null;
         public bool Transactional => (bool?)Settings["transactional"] ?? false;
         public bool UseJournalQueue
@@ -372,6 +376,8 @@ namespace System.Messaging
                 Filter = MessageReadPropertyFilter.Copy(),
                 Bytes = body,
                 Type = (int)fields["BodyType"],
+                AcknowledgeType = (AcknowledgeTypes)(int)fields["AcknowledgeType"],
+                AdministrationQueue = (string)fields["AdministrationQueue"] is string admin ? new MessageQueue(admin) : null,
                 AppSpecific = (int)fields["AppSpecific"],
                 Extension = Convert.FromBase64String((string)fields["Extension"]),
                 Label = (string)fields["Label"] ?? "",

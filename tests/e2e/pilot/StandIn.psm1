@@ -37,7 +37,9 @@ function pktmon {
     if ($args[0] -in 'start', 'etl2pcap') { $null = New-Item $args[-1] }
 }
 
-function Start-Sleep([Parameter()] $Seconds) { Invoke-QueueManager sleep $Seconds }
+function Start-Sleep([Parameter()] $Seconds, [int] $Milliseconds) {
+    if ($Milliseconds) { [Threading.Thread]::Sleep($Milliseconds) } else { Invoke-QueueManager sleep $Seconds }
+}
 
 function Get-MsmqQueue([ValidateSet('Private', 'Public')] $QueueType) { Invoke-QueueManager settings $QueueType }
 

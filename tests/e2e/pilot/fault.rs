@@ -15,6 +15,11 @@ pub(super) enum InjectedFault {
     /// Drops the echo of the row's message with this index, counted from 1.
     Gap(usize),
     FinalAckLost,
+    /// Windows sends no administration acknowledgment of this class for an echo.
+    Unreported(MessageClass),
+    QuotaIgnored,
+    /// Each short message takes as long as the bridge waits for the answer to a request.
+    Slow,
 }
 
 pub(super) const ECHO: MessageClass = MessageClass::NORMAL;
@@ -43,7 +48,7 @@ const NO_LIMIT: InjectedFault =
 const PROVIDER: InjectedFault = InjectedFault::Altered(|message| message.properties.privacy_level = 2);
 
 /// Each row after "connection", with its fault, the expected end of its detail text, and a word of its probable cause.
-pub(super) const FAULTS: [(&str, InjectedFault, &str, &str); 40] = [
+pub(super) const FAULTS: [(&str, InjectedFault, &str, &str); 42] = [
     ("answer with the bridge's id", InjectedFault::Misdirected("pilot"), "an id of this machine", "routes"),
     ("express by DIRECT=OS", InjectedFault::Misdirected("other"), "refused: BadDestinationQueue", "routes"),
     ("recoverable by DIRECT=OS", SLOW_CLOCK, "refused: ReachQueueTimeout", "clocks"),
@@ -74,6 +79,8 @@ pub(super) const FAULTS: [(&str, InjectedFault, &str, &str); 40] = [
     ("dead-letter option", InjectedFault::Error("InsufficientResources"), "InsufficientResources", "quota"),
     ("unknown queue", InjectedFault::Misdirected("pilot"), "delivered instead of refused", "routes"),
     ("dead letter", InjectedFault::FinalAckLost, "no dead letter", "final"),
+    ("arrival reported", InjectedFault::Unreported(MessageClass::ACK_REACH_QUEUE), "TCP:127.0.0.1", "firewall"),
+    ("refusal reported", InjectedFault::Unreported(MessageClass::NACK_Q_EXCEED_QUOTA), "TCP:127.0.0.1", "full queue"),
     ("signed with SHA-512", CORRELATION, "refused: BadSignature", "certificate"),
     (
         "signed with SHA-256",

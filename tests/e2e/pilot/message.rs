@@ -97,6 +97,21 @@ pub(super) fn order_ack(id: MessageId, header: &TransactionHeader) -> UserMessag
     ack
 }
 
+/// Builds an administration acknowledgment (MS-MQQB 3.1.7.15).
+pub(super) fn administration_ack(id: MessageId, about: &UserMessage, class: MessageClass) -> UserMessage {
+    let mut ack = UserMessage::new(id, Clock::start().unix_now() as u32, Guid::NULL, about.user.admin.clone());
+    if about.is_recoverable() {
+        ack.delivery = DeliveryMode::Recoverable;
+    }
+    ack.user.response = queue(&about.destination().unwrap().to_string());
+    ack.properties.class = class;
+    ack.properties.correlation_id = about.id().to_wire();
+    if class.is_negative() && !about.is_encrypted() {
+        ack.properties.set_body(about.properties.body.clone(), 0);
+    }
+    ack
+}
+
 pub(super) fn to_answer(message: &UserMessage) -> (Value, Bytes) {
     let properties = &message.properties;
     let security = message.security.as_ref();
@@ -108,7 +123,9 @@ pub(super) fn to_answer(message: &UserMessage) -> (Value, Bytes) {
         "EncryptionAlgorithm": properties.encryption_algorithm,
         "HashAlgorithm": properties.hash_algorithm,
         "UseEncryption": message.is_encrypted(),
+        "AcknowledgeType": properties.ack_request.0,
         "Acknowledgment": properties.class.0,
+        "AdministrationQueue": message.admin_queue().map(|queue| queue.to_string()),
         "AppSpecific": properties.app_specific,
         "BodyType": properties.body_type,
         "CorrelationId": MessageId::from_wire(properties.correlation_id).to_string(),

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use mqbridge::mqqb::sequence::{IncomingSequence, OrderCheck, SequencePosition};
 use mqbridge::mqqb::wire::{
-    DeliveryMode, FinalAckBody, Guid, MessageClass, MessageId, TransactionHeader, TxSequenceId, UserHeader, UserKind,
-    UserMessage,
+    AckRequest, DeliveryMode, FinalAckBody, Guid, MessageClass, MessageId, TransactionHeader, TxSequenceId, UserHeader,
+    UserKind, UserMessage,
 };
 use serde_json::{Value, json};
 use test_support::remote_read::Rights;
@@ -22,6 +22,8 @@ use crate::harness::process::TIMEOUT;
 
 const JOURNAL: &str = "SYSTEM$;JOURNAL";
 const DEAD_LETTERS: &str = "SYSTEM$;DEADXACT";
+/// The least time between two requests of the bridge, if the first stays unanswered.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct FakeQueueManager {
     pub(super) guid: Guid,
@@ -32,10 +34,14 @@ pub(super) struct FakeQueueManager {
     pub(super) faults: BTreeMap<&'static str, InjectedFault>,
     /// Whether the user has a certificate and may read the system queues.
     pub(super) is_privileged: bool,
+    /// The only address in an administration queue's name that leads to the bridge. It is compared, never dialled.
+    pub(super) bridge_address: &'static str,
     queues: BTreeMap<String, Vec<UserMessage>>,
+    /// In bytes, keyed by path.
+    quotas: BTreeMap<String, usize>,
     /// The sequence state of each transactional queue, keyed by path.
     incoming: BTreeMap<String, IncomingSequence>,
-    order_acks: u32,
+    acks_sent: u32,
     writers: BTreeSet<String>,
     /// The sent messages in ordinal order, starting at 1.
     pub(super) sent: Vec<UserMessage>,
@@ -55,9 +61,11 @@ impl FakeQueueManager {
             peer,
             faults: BTreeMap::new(),
             is_privileged: true,
+            bridge_address: "127.0.0.1",
             queues: [JOURNAL, DEAD_LETTERS].map(|name| (name.to_owned(), Vec::new())).into(),
+            quotas: BTreeMap::new(),
             incoming: BTreeMap::new(),
-            order_acks: 0,
+            acks_sent: 0,
             writers: BTreeSet::new(),
             sent: Vec::new(),
             uncommitted: Vec::new(),
@@ -91,6 +99,9 @@ impl FakeQueueManager {
             "create" => self.create(path(name), call["transactional"] == true),
             "delete" => assert!(self.queues.remove(path(name)).is_some()),
             "allow" => assert!(self.writers.insert(format!("{}: {}", path(name), call["user"].as_str().unwrap()))),
+            "quota" => {
+                self.quotas.insert(path(name).to_owned(), call["kilobytes"].as_u64().unwrap() as usize * 1024);
+            }
             "commit" => self.commit(),
             "abort" => self.uncommitted.clear(),
             other => panic!("unexpected call: {other}"),
@@ -121,6 +132,7 @@ impl FakeQueueManager {
             _ if message.is_signed() && !self.is_privileged => return error("NoInternalUserCertificate"),
             Some(InjectedFault::Error(code)) => return error(code),
             Some(InjectedFault::Altered(alter)) => alter(&mut message),
+            Some(InjectedFault::Slow) if body.len() < 1024 => std::thread::sleep(REQUEST_INTERVAL),
             Some(InjectedFault::Misdirected(queue)) => {
                 message.user.destination = message::queue(&format!(r"DIRECT=OS:bridge01\private$\{queue}"));
             }
@@ -222,7 +234,8 @@ impl FakeQueueManager {
         let so_far = &self.sent[..id.ordinal as usize];
         let original = so_far.last().unwrap();
         *self.answers.entry(row(original)).or_default() += 1;
-        let is_lost = match self.fault(original) {
+        let fault = self.fault(original);
+        let is_lost = match fault {
             Some(InjectedFault::Lost(classes)) => classes.contains(&class),
             Some(InjectedFault::Gap(at)) => {
                 is_echo && so_far.iter().filter(|sent| row(sent) == row(original)).count() == at
@@ -230,8 +243,38 @@ impl FakeQueueManager {
             _ => false,
         };
         if !is_lost {
-            self.queues.get_mut(&queue).unwrap().push(answer);
+            self.enqueue(&queue, answer, fault);
         }
+    }
+
+    /// Inserts or refuses a message, and acknowledges that if its sender has asked (MS-MQQB 3.1.5.8.8, 3.1.5.8.10).
+    fn enqueue(&mut self, queue: &str, message: UserMessage, fault: Option<InjectedFault>) {
+        let size =
+            || self.queues[queue].iter().chain([&message]).map(|it| it.to_packet().unwrap().len()).sum::<usize>();
+        let is_full = !matches!(fault, Some(InjectedFault::QuotaIgnored))
+            && self.quotas.get(queue).is_some_and(|quota| size() > *quota);
+        let (class, request) = if is_full {
+            (MessageClass::NACK_Q_EXCEED_QUOTA, AckRequest::NEGATIVE_ARRIVAL)
+        } else {
+            (MessageClass::ACK_REACH_QUEUE, AckRequest::POSITIVE_ARRIVAL)
+        };
+        let bridge = format!(r"DIRECT=TCP:{}\", self.bridge_address);
+        if message.properties.ack_request.asks(request)
+            && message.admin_queue().is_some_and(|admin| admin.to_string().starts_with(&bridge))
+            && !matches!(fault, Some(InjectedFault::Unreported(withheld)) if withheld == class)
+        {
+            let id = self.next_ack_id();
+            self.network.outgoing.send(message::administration_ack(id, &message, class)).unwrap();
+        }
+        if !is_full {
+            self.queues.get_mut(queue).unwrap().push(message);
+        }
+    }
+
+    /// Uses ordinals that cannot collide with those in `sent`.
+    const fn next_ack_id(&mut self) -> MessageId {
+        self.acks_sent += 1;
+        MessageId { source: self.guid, ordinal: 1_000_000 + self.acks_sent }
     }
 
     /// Accepts and acknowledges a transactional message if it is the next one in its sequence.
@@ -241,9 +284,7 @@ impl FakeQueueManager {
             return false;
         }
         *sequence = IncomingSequence::after(SequencePosition::of(header));
-        // Use ordinals that cannot collide with those in `sent`.
-        self.order_acks += 1;
-        let id = MessageId { source: self.guid, ordinal: 1_000_000 + self.order_acks };
+        let id = self.next_ack_id();
         self.network.outgoing.send(message::order_ack(id, header)).unwrap();
         true
     }
