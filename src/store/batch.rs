@@ -489,8 +489,8 @@ impl<'r> Batch<'_, 'r> {
         {
             return Ok(Enqueued::OutOfTurn(turn, last));
         }
-        if let Some(id) = message.duplicate_key
-            && history.recall(id, message.received_at)
+        if let Some(key) = message.duplicate_key
+            && history.is_repeat(key, message.sent_time, message.received_at)
         {
             return Ok(Enqueued::Duplicate);
         }
@@ -521,7 +521,7 @@ impl<'r> Batch<'_, 'r> {
             return Err(StoreError::QueueFull { used, quota: message.queue_quota });
         }
         let arrival = ledger.add(message.queue, bytes).ok_or(StoreError::NoSuchQueue(message.queue))?;
-        if let Some(id) = message.duplicate_key {
+        if let Some(id) = message.history_id() {
             history.remember(id, message.received_at);
         }
         if let Some(BrokerMessageKey { key, .. }) = message.foreign {
@@ -544,7 +544,7 @@ impl<'r> Batch<'_, 'r> {
         let body = body.ok_or_else(|| {
             DatabaseFailure::new("internal error: the queue of an in-memory message no longer exists")
         })?;
-        if let Some(key) = message.duplicate_key {
+        if let Some(key) = message.history_id() {
             self.writer_state.history.learn(key, message.received_at);
         }
         if let Some(sequence) = message.sequence.as_ref().filter(|_| is_whole) {

@@ -5,13 +5,13 @@
 //!
 //! Senders number their messages consecutively, so a row holds a *run* of ordinals, and a steady source costs one row
 //! update per commit. A row expires as a whole. Therefore a run is closed after a minute, and a later duplicate is
-//! split out of its run. The bridge makes a source of each second of a sender, so most sources have a single run.
+//! split out of its run. Each second of a sender is a source of its own, so most sources have a single run.
 //!
 //! The whole table is cached in memory; changed rows are written in the batch's transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::mqqb::wire::MessageId;
+use crate::mqqb::wire::{Guid, MessageId};
 
 use super::schema::{HistoryKey, HistoryRow};
 
@@ -72,8 +72,16 @@ impl DuplicateHistory {
         self.changed.remove(&key);
     }
 
+    /// Returns whether a message with this key and sent time was seen within the lifetime before `now`.
+    pub(super) fn is_repeat(&mut self, key: MessageId, sent_time: u32, now: u64) -> bool {
+        // The rows of 0.7.0 and earlier have no sent time. What was sent after such a row was written is new.
+        let was_sent_before = |(_, run): (_, &mut OrdinalRun)| u64::from(sent_time) <= run.last_seen;
+        self.recall(with_sent_time(key, sent_time), now)
+            || self.run_up_to(key).is_some_and(was_sent_before) && self.recall(key, now)
+    }
+
     /// Returns whether the message was seen within the lifetime before `now`. If so, restarts its lifetime.
-    pub(super) fn recall(&mut self, id: MessageId, now: u64) -> bool {
+    fn recall(&mut self, id: MessageId, now: u64) -> bool {
         let Some((key @ (source, first), &mut run)) = self.run_up_to(id) else { return false };
         if run.last < id.ordinal || run.last_seen.saturating_add(self.lifetime) < now {
             return false;
@@ -228,6 +236,12 @@ impl OrdinalRun {
         row[12..].copy_from_slice(&self.last_seen.to_be_bytes());
         row
     }
+}
+
+/// The source of a key is a digest already, so this makes no collision likelier, and saves a digest for each second.
+pub(super) fn with_sent_time(key: MessageId, sent_time: u32) -> MessageId {
+    let source = u128::from_be_bytes(key.source.to_wire()) ^ u128::from(sent_time);
+    MessageId { source: Guid::from_wire(source.to_be_bytes()), ..key }
 }
 
 fn run_key(id: MessageId) -> RunKey {

@@ -146,7 +146,7 @@ pub struct Position {
 }
 
 impl Position {
-    fn new(priority: u8, arrival: u64) -> Self {
+    pub(crate) fn new(priority: u8, arrival: u64) -> Self {
         Self { inverse_priority: schema::LOWEST.saturating_sub(priority), arrival }
     }
 
@@ -186,6 +186,9 @@ pub struct NewMessage {
     /// Key for the duplicate history; `None` if duplicates are detected by other means. Its source need not be the
     /// message's: it includes everything that distinguishes messages with the same ordinal.
     pub duplicate_key: Option<MessageId>,
+    /// The time that a duplicate must have too, or 0. A sender that was restored or reinstalled uses its ordinals
+    /// again for other messages, whereas a repeat keeps its sent time.
+    pub sent_time: u32,
     /// Sequence position; `None` unless transactional. The message is stored only if it is next in order, and then
     /// advances the sequence.
     pub sequence: Option<InSequence>,
@@ -208,6 +211,11 @@ pub struct NewMessage {
 }
 
 impl NewMessage {
+    /// Returns the id under which the duplicate history records the message.
+    fn history_id(&self) -> Option<MessageId> {
+        self.duplicate_key.map(|key| history::with_sent_time(key, self.sent_time))
+    }
+
     /// A message without duplicate check, sequence, companions or queue quota.
     pub(crate) const fn plain(queue: QueueId, priority: u8, frame: Bytes, received_at: u64) -> Self {
         Self {
@@ -216,6 +224,7 @@ impl NewMessage {
             frame,
             received_at,
             duplicate_key: None,
+            sent_time: 0,
             sequence: None,
             foreign: None,
             marks: 0,

@@ -145,8 +145,11 @@ fn make_original(watermark: &Path) {
 
 /// Returns a message that `win02` received from the released version.
 fn received(setup: &Setup, name: &str) -> UserMessage {
-    let packet = fs::read(setup.path().join("received").join(name)).unwrap();
-    match Packet::decode(&Frame::new(packet.into()).unwrap()).unwrap() {
+    user_message(fs::read(setup.path().join("received").join(name)).unwrap().into())
+}
+
+fn user_message(packet: bytes::Bytes) -> UserMessage {
+    match Packet::decode(&Frame::new(packet).unwrap()).unwrap() {
         Packet::User(message) => *message,
         other => panic!("{other:?}"),
     }
@@ -211,11 +214,16 @@ async fn pulled_messages_are_forwarded_before_new_ones() {
 }
 
 #[tokio::test]
-async fn waiting_messages_are_forwarded_before_new_ones() {
+async fn waiting_messages_are_forwarded_and_their_repeats_dropped() {
     let site = Site::in_place();
-    let running = site.start().await;
-    send_as(sender::source(), running.address, [sender::message("invoices", 8)]).await;
-    assert_eq!(ordinals(&published(&site.setup, "invoices", 3).await), [6, 7, 8]);
+    let store = store(&site.setup.path().join("state")).await;
+    let repeat = read_all(&store, store.queues().into_iter().find(|(name, _)| name == INVOICES).unwrap().1).remove(1);
+    let repeat = user_message(repeat.frame);
+    let running = site.setup.start_on(store).await;
+    // The sender has sent this one after the kill, under a number that it had used before.
+    let reused = sender::message("invoices", 6);
+    send_as(sender::source(), running.address, [repeat, reused, sender::message("invoices", 8)]).await;
+    assert_eq!(ordinals(&published(&site.setup, "invoices", 4).await), [6, 7, 6, 8]);
     running.bridge.stop().await.unwrap();
 }
 

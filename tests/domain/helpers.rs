@@ -35,6 +35,7 @@ pub(crate) fn message(queue: QueueId) -> NewMessage {
         received_at: 1,
         duplicate_key: None,
         sequence: None,
+        sent_time: 0,
         foreign: None,
         marks: 0,
         queue_quota: 1 << 20,

@@ -295,6 +295,7 @@ pub fn message(queue: QueueId, priority: u8, frame: impl Into<Bytes>) -> NewMess
         received_at: NOW,
         duplicate_key: None,
         sequence: None,
+        sent_time: 0,
         foreign: None,
         marks: 0,
         queue_quota: u64::MAX,

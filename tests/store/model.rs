@@ -177,6 +177,7 @@ impl StoreModel {
                 received_at: self.now,
                 duplicate_key: new.key.map(|(source, ordinal)| id(source, ordinal)),
                 sequence: None,
+                sent_time: 0,
                 foreign: None,
                 marks: 0,
                 companions: Vec::new(),

@@ -193,7 +193,7 @@ impl WriterState {
             })
         };
         message.sequence.as_ref().is_some_and(is_out_of_turn)
-            || message.duplicate_key.is_some_and(|key| self.pending.known.contains(&key))
+            || message.history_id().is_some_and(|key| self.pending.known.contains(&key))
     }
 
     /// Returns whether the message may be dropped as out of order, which takes a note on disk.
@@ -256,13 +256,14 @@ impl WriterState {
                 return Some(Ok(Enqueued::OutOfTurn(turn, last)));
             }
         }
-        self.history.recall(message.duplicate_key?, message.received_at).then_some(Ok(Enqueued::Duplicate))
+        let is_repeat = self.history.is_repeat(message.duplicate_key?, message.sent_time, message.received_at);
+        is_repeat.then_some(Ok(Enqueued::Duplicate))
     }
 
     fn take(&mut self, shared: &Shared, mut offer: Box<Offer>) {
-        let NewMessage { queue, priority, received_at, duplicate_key, sequence, .. } = offer.message;
+        let NewMessage { queue, priority, received_at, sequence, .. } = offer.message;
         let position = Position::new(priority, self.ledger.take_arrival());
-        self.pending.known.extend(duplicate_key);
+        self.pending.known.extend(offer.message.history_id());
         if let Some(part) = sequence {
             let open = self.pending.sequences.entry(part.key);
             let open = open.or_insert_with(|| PendingSequence { queue, steps: VecDeque::new() });
@@ -291,7 +292,7 @@ impl WriterState {
             let Offer { message, waiter, .. } = *offer;
             self.pending.depth.messages -= 1;
             self.pending.depth.bytes -= message.frame.len() as u64;
-            if let Some(key) = message.duplicate_key {
+            if let Some(key) = message.history_id() {
                 self.pending.known.remove(&key);
                 self.history.learn(key, message.received_at);
             }

@@ -23,7 +23,8 @@ impl DuplicateKeys {
     /// source, its queue and the authenticated sender, so that one sender cannot suppress the messages of another,
     /// authenticated one.
     pub(super) fn of(&self, message: &UserMessage, queue: &str, marks: AuthenticationFlags) -> MessageId {
-        let of_queue = self.digest(message.id().source, queue);
+        let MessageId { source, ordinal } = message.id();
+        let of_queue = self.digest(source, queue);
         let sender = message.security.as_ref().map_or(Ok(SenderId::None), SecurityHeader::sender);
         let source = match (marks, &message.security, sender) {
             (AuthenticationFlags { authenticated: true, .. }, _, Ok(SenderId::Sid(sid))) => {
@@ -37,7 +38,7 @@ impl DuplicateKeys {
             }
             _ => of_queue,
         };
-        key_within(source, message)
+        MessageId { source, ordinal }
     }
 
     fn digest(&self, source: Guid, queue: &str) -> Guid {
@@ -47,14 +48,6 @@ impl DuplicateKeys {
             _ => last.insert(Digest { source, queue: queue.to_owned(), value: Guid::derived(source, queue) }).value,
         }
     }
-}
-
-/// Returns a message's key among those that share the digest `scope`. It covers the sent time, which a repeat keeps,
-/// because a sender that was restored or reinstalled uses its numbers again for other messages.
-pub(super) fn key_within(scope: Guid, message: &UserMessage) -> MessageId {
-    // The scope is a digest already, so this makes no collision likelier, and saves a digest for each second.
-    let source = u128::from_be_bytes(scope.to_wire()) ^ u128::from(message.user.sent_time);
-    MessageId { source: Guid::from_wire(source.to_be_bytes()), ordinal: message.id().ordinal }
 }
 
 #[cfg(test)]

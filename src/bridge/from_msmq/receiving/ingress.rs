@@ -181,6 +181,7 @@ impl Ingress {
             frame: frame.bytes().clone(),
             received_at: now,
             duplicate_key: sequence.is_none().then(|| self.duplicate_keys.of(&message, &route.path, marks)),
+            sent_time: message.user.sent_time,
             sequence,
             foreign: None,
             marks: marks.to_bits(),

@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::duplicate_key::key_within;
 use super::ingress::{CheckedMessage, Ingress};
 use super::log_events::MessageLogFields;
 use super::refusal_report::{Keeping, RefusalReport};
@@ -97,7 +96,8 @@ impl Ingress {
         let CheckedMessage { arrival: ReceivedMessage { message, frame, peer }, now, .. } = checked;
         let letter = |row: NewMessage, origin: String| {
             let (class, reason) = (report.rejection.terms().class.0, shortened(report.diagnosis.reason.clone()));
-            let row = NewMessage { duplicate_key: Some(duplicate_key(message, peer.address.ip())), ..row };
+            let duplicate_key = Some(duplicate_key(message, peer.address.ip()));
+            let row = NewMessage { duplicate_key, sent_time: message.user.sent_time, ..row };
             Box::new((row, SetAside { origin: shortened(origin), class, reason, at: *now }))
         };
         let queue = || report.route.as_ref().map(|route| route.queue_name.clone());
@@ -224,8 +224,8 @@ impl Ingress {
             None => (self.refused.row(&new.frame, new.priority, why.at)?, REFUSED),
         };
         // With the message's own key, a sender that missed the acknowledgment cannot get it into its queue as well.
-        let letter =
-            row.map(|row| Box::new((NewMessage { duplicate_key: new.duplicate_key, marks: new.marks, ..row }, why)));
+        let NewMessage { duplicate_key, sent_time, marks, .. } = *new;
+        let letter = row.map(|row| Box::new((NewMessage { duplicate_key, sent_time, marks, ..row }, why)));
         Ok((letter, Keeping { queue, otherwise: self.refused.discard_reason() }))
     }
 }
@@ -235,5 +235,6 @@ impl Ingress {
 /// the key includes its address.
 fn duplicate_key(message: &UserMessage, sender: IpAddr) -> MessageId {
     let destination = message.destination().map_or_default(|name| name.to_string().to_lowercase());
-    key_within(Guid::derived(message.id().source, &format!("refused {destination} {}", sender.to_canonical())), message)
+    let source = Guid::derived(message.id().source, &format!("refused {destination} {}", sender.to_canonical()));
+    MessageId { source, ..message.id() }
 }

@@ -117,6 +117,7 @@ impl UnreadablePacket {
                     received_at: now,
                     duplicate_key: Some(self.duplicate_key_of()),
                     sequence: None,
+                    sent_time: 0,
                     foreign: None,
                     marks: 0,
                     queue_quota: ingress.dead_letters.quota_for(self.packet.frame().bytes().len()),
