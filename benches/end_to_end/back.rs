@@ -32,9 +32,11 @@ const TRANSACTIONAL_CASES: [(&str, OrderAckMode, Option<&str>); 4] = [
 
 pub(super) async fn recoverable(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     let bare = relay_row(queue, messages, table).await;
-    let case = Case { from: "", to: "", order_acks: OrderAckMode::AtOnce, has_final_acks: false };
-    for program in Program::all() {
-        table.add(format!("recoverable{}", program.suffix), bridge(&program, queue, messages, case, bare).await);
+    for (name, to) in [("recoverable", ""), ("ack = []", "ack = []")] {
+        let case = Case { from: "", to, order_acks: OrderAckMode::AtOnce, has_final_acks: false };
+        for program in Program::all() {
+            table.add(format!("{name}{}", program.suffix), bridge(&program, queue, messages, case, bare).await);
+        }
     }
 }
 

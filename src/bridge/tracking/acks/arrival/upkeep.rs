@@ -16,6 +16,8 @@ use crate::store::{Position, QueueId, StoreError};
 const TICK: Duration = Duration::from_secs(1);
 /// While copies are added, their size is checked this often.
 const SIZE_INTERVAL: Duration = Duration::from_millis(20);
+/// Above this size, copies are released between ticks, while the store still has their pages in its cache.
+const BUSY_BYTES: u64 = 512 << 10;
 /// The copies in one commit, so that other writes are not delayed for long.
 const BATCH: usize = 2048;
 /// Programs create single-use response queues, and a destination with copies counts towards the limit of destinations.
@@ -54,6 +56,10 @@ impl ArrivalChecks {
                     self.fail_in_doubt(queue, *sent, &in_doubt).await?;
                     self.release_all(queue, *sent, &released).await?;
                 }
+            }
+            for (queue, sent) in queues.iter().filter(|(_, sent)| self.services.store.depth(*sent).bytes > BUSY_BYTES) {
+                let released = queue.copies().release_early();
+                self.release_all(queue, *sent, &released).await?;
             }
             while !queues.is_empty() && self.drop_excess(&queues).await? {}
         }

@@ -25,6 +25,10 @@ use crate::store::Position;
 /// An unanswered request is followed by another after a tenth of the silence, within these limits.
 const MIN_REQUEST_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_REQUEST_INTERVAL: Duration = Duration::from_mins(5);
+/// Each answer costs both machines a write to disk. So once this many messages have followed a request, the next request
+/// waits for the interval.
+const BUSY_MESSAGES: u64 = 64;
+const BUSY_REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the last copies wait for a later message, if the destination has answered every request.
 const LINGER: Duration = Duration::from_mins(30);
 /// The most copies of one destination. Each takes 40 bytes of memory.
@@ -66,8 +70,10 @@ pub(crate) struct Copies {
     /// The length of `kept` up to its last answered copy, now and at the last tick.
     answered: usize,
     answered_at_tick: usize,
-    /// The request that the next one has to wait for, and when it was sent.
-    open_request: Option<(Position, Moment)>,
+    /// The request that the next one has to wait for.
+    open_request: Option<Position>,
+    /// When the last request was sent, and how many messages have followed it.
+    last_request: (Moment, u64),
     has_answered: bool,
     silent_since: Option<Moment>,
     last_kept: Moment,
@@ -112,15 +118,20 @@ impl Copies {
         }
         let is_request = copy.state == CopyState::Request;
         if is_request {
-            self.open_request = Some((position, now));
+            (self.open_request, self.last_request) = (Some(position), (now, 0));
+        } else {
+            self.last_request.1 += 1;
         }
         is_request
     }
 
     fn may_ask(&self, now: Moment) -> bool {
+        let (sent_at, followers) = self.last_request;
+        if self.open_request.is_none() {
+            return followers < BUSY_MESSAGES || now >= sent_at + BUSY_REQUEST_INTERVAL;
+        }
         let silence = self.silent_since.map_or_default(|since| now.saturating_since(since));
-        let interval = (silence / 10).clamp(MIN_REQUEST_INTERVAL, MAX_REQUEST_INTERVAL);
-        self.open_request.is_none_or(|(_, sent_at)| now >= sent_at + interval)
+        now >= sent_at + (silence / 10).clamp(MIN_REQUEST_INTERVAL, MAX_REQUEST_INTERVAL)
     }
 
     /// Makes the next message a request, because the cause of a silence may have been corrected.
@@ -131,12 +142,12 @@ impl Copies {
     /// Forgets a message that is sent without asking after all.
     pub(crate) fn cancel(&mut self, position: Position) {
         self.in_transit.remove(&position);
-        self.open_request.take_if(|(request, _)| *request == position);
+        self.open_request.take_if(|request| *request == position);
     }
 
     /// Forgets the messages that have left the outgoing queue without a session acknowledgment.
     pub(crate) fn on_idle(&mut self) {
-        self.open_request.take_if(|(request, _)| self.in_transit.contains_key(request));
+        self.open_request.take_if(|request| self.in_transit.contains_key(request));
         self.in_transit.clear();
     }
 
@@ -174,7 +185,7 @@ impl Copies {
             copy
         };
         // The late answer to an earlier request leaves the latest one open.
-        self.open_request.take_if(|(request, _)| *request == copy.position || copy.state != CopyState::Request);
+        self.open_request.take_if(|request| *request == copy.position || copy.state != CopyState::Request);
         copy.state = CopyState::Answered;
         (self.has_answered, self.silent_since, self.dropped) = (true, None, 0);
     }
@@ -200,9 +211,24 @@ impl Copies {
         decided
     }
 
+    /// Releases copies ahead of [`Self::on_tick`], up to the first whose own answer could still be on its way. Answers
+    /// of one priority keep their order.
+    pub(crate) fn release_early(&mut self) -> Vec<Position> {
+        let (mut count, mut lowest) = (0, u8::MAX);
+        for (index, copy) in self.kept.range(..self.answered).enumerate() {
+            match copy.state {
+                CopyState::Unsent | CopyState::Sent => lowest = lowest.min(copy.position.priority()),
+                CopyState::Answered if copy.position.priority() <= lowest => (count, lowest) = (index + 1, u8::MAX),
+                CopyState::Answered | CopyState::Request => break,
+            }
+        }
+        let released = self.take_oldest(count).into_iter().filter(|copy| copy.state != CopyState::Answered);
+        released.map(|copy| copy.position).collect()
+    }
+
     /// Notes that `sent:` is empty, for example after a purge.
     pub(crate) fn on_emptied(&mut self) {
-        self.open_request.take_if(|(request, _)| !self.in_transit.contains_key(request));
+        self.open_request.take_if(|request| !self.in_transit.contains_key(request));
         (self.kept, self.answered, self.answered_at_tick) = (VecDeque::new(), 0, 0);
         (self.silent_since, self.dropped) = (None, 0);
     }

@@ -75,6 +75,34 @@ fn an_answer_that_is_overtaken_still_counts() {
 }
 
 #[test]
+fn an_early_release_stops_at_a_lower_priority_and_at_an_unanswered_request() {
+    let mut copies = Copies::default();
+    send(&mut copies, 1..=2, 0);
+    copies.on_answer(id(1));
+    send(&mut copies, 3..=4, 0);
+    copies.on_answer(id(3));
+    let urgent = Position::new(7, 5);
+    assert!(copies.on_send(urgent, id(5), false, at(0)));
+    copies.on_kept(&[urgent], at(0));
+    copies.on_answer(id(5));
+    assert_eq!(copies.release_early(), [row(2)]);
+    assert_eq!(decide(&mut copies, 0).released, [row(4)]);
+
+    assert_eq!([send(&mut copies, 6..=7, 1), send(&mut copies, [8], 10)], [[6], [8]]);
+    copies.on_answer(id(8));
+    assert_eq!(copies.release_early(), []);
+    assert_eq!(decide(&mut copies, 10).in_doubt, rows(6..=7));
+}
+
+#[test]
+fn a_busy_destination_is_asked_less_often() {
+    let mut copies = Copies::default();
+    assert_eq!(send(&mut copies, 1..=100, 0), [1]);
+    copies.on_answer(id(1));
+    assert_eq!([send(&mut copies, 101..=200, 0), send(&mut copies, 201..=300, 1)], [vec![], vec![201]]);
+}
+
+#[test]
 fn a_silent_machine_is_asked_about_300_times_a_day() {
     let mut copies = Copies::default();
     let requests = (0..86_400_u32).step_by(10).filter(|second| {
@@ -193,6 +221,7 @@ fn every_message_that_the_queue_has_not_taken_fails_and_no_other_unless_it_was_m
                     1..5 => world.tick(),
                     5..10 => world.acknowledge(),
                     10..20 => world.answer(),
+                    20 => drop(world.copies.release_early()),
                     _ => world.send(queue),
                 }
             }
