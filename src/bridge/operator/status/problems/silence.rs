@@ -33,7 +33,8 @@ pub(super) fn problem(seen: &Observations) -> Option<Problem> {
         span(longest.duration.as_secs())
     );
     let remedy = "create the queue or let ANONYMOUS LOGON send to it, and then replay the messages; if they are in the \
-                  queue, let that machine connect to the bridge on TCP port 1801, or set to.ack = [] and purge them";
+                  queue, let that machine connect to the bridge on TCP port 1801 (behind a NAT, add the outside address \
+                  to accept_as), or set to.ack = [] and purge them";
     let mut problem =
         Problem::new("destination-silent", &cause, &effect, remedy).worded(&text).about(&longest.destination);
     let command = |(it, _): &&(Silence, _)| seen.replay.get(&format!("{FINAL_PREFIX}{}", it.destination)).cloned();

@@ -51,12 +51,8 @@ impl ArrivalChecks {
         // An address that several bridges share would lead the answers to any of them.
         let routes = self.admission.routes();
         let is_shared = routes.entries().iter().any(|route| route.config.from.acknowledge == Acknowledge::Confirmed);
-        let outside = names.addresses().iter().filter(|_| !is_shared);
-        let is_on_all = self.listen.iter().any(IpAddr::is_unspecified);
-        let bound = self.listen.iter().filter(|_| !is_on_all);
-        let configured: Vec<_> = outside.chain(bound).copied().filter_map(v4).filter(|it| !it.is_loopback()).collect();
-        let local = v4(local).filter(|local| configured.is_empty() || configured.contains(local));
-        let (protocol, address) = match local.or(configured.first().copied()) {
+        let outside = if is_shared { &[] } else { names.addresses() };
+        let (protocol, address) = match answer_address(local, outside, &self.listen) {
             Some(address) => (Protocol::Tcp, address.to_string()),
             None => (Protocol::Os, names.name().to_owned()),
         };
@@ -139,9 +135,42 @@ fn warn_of_removal(queue: &OutgoingQueue, error: &StoreError) {
     );
 }
 
+/// Chooses among the `outside` addresses, or else among those that the bridge listens on, and prefers `local`.
+fn answer_address(local: IpAddr, outside: &[IpAddr], listen: &[IpAddr]) -> Option<Ipv4Addr> {
+    let usable = |all: &[IpAddr]| all.iter().copied().filter_map(v4).filter(|it| !it.is_loopback()).collect();
+    let mut choices: Vec<_> = usable(outside);
+    if choices.is_empty() && !listen.iter().any(IpAddr::is_unspecified) {
+        choices = usable(listen);
+    }
+    v4(local).filter(|local| choices.is_empty() || choices.contains(local)).or(choices.first().copied())
+}
+
 fn v4(address: IpAddr) -> Option<Ipv4Addr> {
     match address.to_canonical() {
         IpAddr::V4(address) => Some(address),
         IpAddr::V6(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+
+    #[test]
+    fn answers_go_to_an_address_that_windows_can_reach() {
+        let all = |list: &str| list.split_whitespace().map(|it| it.parse().unwrap()).collect::<Vec<_>>();
+        for (local, outside, listen, expected) in [
+            ("10.0.0.1", "", "::", Some("10.0.0.1")),
+            ("::ffff:10.0.0.1", "fd00::1 127.0.0.1", "0.0.0.0 10.0.0.2", Some("10.0.0.1")),
+            ("10.0.0.1", "192.0.2.1 10.0.0.1", "::", Some("10.0.0.1")),
+            ("10.0.0.1", "192.0.2.1", "10.0.0.1", Some("192.0.2.1")),
+            ("10.0.0.1", "", "10.0.0.2", Some("10.0.0.2")),
+            ("fd00::1", "", "::", None),
+        ] {
+            let chosen = answer_address(local.parse().unwrap(), &all(outside), &all(listen));
+            assert_eq!(chosen, expected.map(|it| it.parse().unwrap()), "{local}, {outside}, {listen}");
+        }
     }
 }
