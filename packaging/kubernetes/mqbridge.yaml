@@ -36,7 +36,6 @@ data:
   orders.toml: |
     [from]
     queue = 'private$\orders'
-    transactional = "both"
 
     [to]
     connector = "rabbit"

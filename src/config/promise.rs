@@ -110,16 +110,11 @@ impl Risk {
             }
             Self::Express => "it is express and Windows restarts",
             Self::Refusal => "Windows refuses it, or its time limit ends there",
-            Self::WithheldRefusal => {
-                "its time limit ends on Windows, or Windows refuses it in silence, either between two answers or for so \
-                 long that its copy is dropped"
-            }
+            Self::WithheldRefusal => "it expires on Windows, or a silent refusal there is brief or outlasts its copy",
             Self::Discarded => "the route's settings discard it",
             Self::BrokerDiscards => "a limit of the broker's queue discards it",
             Self::BrokerExpiry => "its time limit ends in a queue of the broker that keeps no dead letters",
-            Self::UnreportedExpiry => {
-                "its time limit ends in a queue of the broker, and its sender asks for no dead letter or receipt"
-            }
+            Self::UnreportedExpiry => "it expires in the broker, and its sender asks for no dead letter or receipt",
             Self::Republished => "a publisher or a shovel publishes it again, even with the same message-id",
             Self::DeliveryLimit => "it goes back to the broker's queue until it reaches a delivery limit",
             Self::DelayedRetry => "the queue delays returned messages",

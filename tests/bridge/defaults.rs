@@ -63,7 +63,7 @@ async fn only_a_message_whose_sender_asks_nothing_about_its_receipt_can_expire_i
     ] {
         let setup = Setup::new("", &[orders(from, "")]);
         let running = setup.start().await;
-        send(&running, messages.clone()).await;
+        Box::pin(send(&running, messages.clone())).await;
         let published = arrived(&setup.system, 5).await;
         let forms: Vec<_> = published.iter().map(|it| (deadline(it).is_some(), it.expiration.is_some())).collect();
         assert_eq!(forms, expected, "{from}");

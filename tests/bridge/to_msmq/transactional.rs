@@ -431,7 +431,7 @@ async fn sent_messages_are_journaled_up_to_the_quota() {
         }
         let messages = machine.wait_for(3).await;
         assert!(messages.iter().all(|message| message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL)));
-        wait_for_depths(&bridge, [0, 0, kept, 0]).await;
+        until("all are journaled", || matches!(depths(&bridge), [0, _, journaled, 0] if journaled == kept)).await;
         until("the deliveries are settled", || setup.system.unsettled("out") == 0).await;
         assert_eq!(bridge.report().outgoing[0].sent_messages, 3);
         bridge.bridge.stop().await.unwrap();

@@ -38,6 +38,7 @@ async fn all_properties_with_an_msmq_equivalent_are_translated() {
             correlation_id: Some(r"11111111-2222-3333-4444-555555555555\7".to_owned()),
             priority: Some(7),
             durable: false,
+            is_transient: true,
             expiration: Some(90_001),
             headers,
             ..incoming("body")
@@ -80,7 +81,8 @@ async fn a_plain_message_gets_msmq_defaults() {
     assert_eq!(message.base.time_to_reach_queue, 3600);
     assert_eq!(message.user.time_to_be_received, u32::MAX);
     assert_eq!(message.properties.correlation_id, [0; 20]);
-    assert_eq!((message.properties.label.clone(), message.admin_queue(), message.response_queue()), (None, None, None));
+    assert_eq!((message.properties.label.clone(), message.response_queue()), (None, None));
+    assert_eq!(message.admin_queue().unwrap().to_string(), r"DIRECT=TCP:127.0.0.1\private$\acks_arrival");
     bridge.bridge.stop().await.unwrap();
 }
 

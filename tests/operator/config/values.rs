@@ -264,7 +264,7 @@ route orders: DIRECT=OS:bridge01\\private$\\Orders
   what can't be published fails, and goes to the sub-queue \"failed\"
   unroutable messages: tried again; extensions over 64 KiB fail
 route replies: queue \"replies\" of rabbit to DIRECT=OS:win01\\private$\\Replies
-  sends express or recoverable, as each message specifies, with 4d to reach its queue
+  sends recoverable unless a message is published as transient, with 4d to reach its queue
   what can't be delivered is dropped
   not signed, not encrypted
   stops at 1 GiB for a destination; 256 deliveries open, settled after 1m at the latest

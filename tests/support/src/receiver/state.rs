@@ -19,7 +19,6 @@ const HISTORY_SIZE: usize = 10_000;
 pub(super) type SequenceKey = (Guid, String);
 
 #[derive(Default)]
-#[expect(clippy::struct_excessive_bools, reason = "independent faults")]
 pub struct ReceiverState {
     pub order_acks: OrderAckMode,
     pub queue: QueueCondition,
