@@ -12,7 +12,7 @@ use crate::sources;
 /// Names of other systems that the documents mention.
 const FOREIGN: [&str; 2] = ["consumer_max_per_channel", "consumer_timeout"];
 /// Names of earlier versions, for which the changelog has an upgrade step.
-const REMOVED: [&str; 1] = ["prefetch_changed"];
+const REMOVED: [&str; 2] = ["expiry_unprotected", "prefetch_changed"];
 
 #[test]
 fn keys_of_the_configuration_that_are_named_exist() {

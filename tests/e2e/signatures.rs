@@ -263,7 +263,7 @@ fn only_a_transparent_route_lets_a_publisher_name_the_administration_queue() {
     unsigned.user.admin = direct(r"OS:win-a\private$\acks");
     let sent = [signed(&signer, asking(1), ReferenceSignatureVersion::V1), unsigned];
     for message in over_rabbitmq(&format!("queue = '{ORDERS}'")).carry(&sent) {
-        assert_eq!((message.admin_queue(), message.properties.ack_request), (None, AckRequest(0)));
+        assert_eq!(message.admin_queue().unwrap().to_string(), r"DIRECT=TCP:127.0.0.1\private$\acks_arrival");
     }
     let arrived = over_rabbitmq(&format!("queue = '{ORDERS}'\n{TRANSPARENT}")).carry(&sent);
     assert_eq!(arrived[0].properties.ack_request, sent[0].properties.ack_request);

@@ -18,6 +18,14 @@ pub fn assorted() -> Vec<UserMessage> {
     sent
 }
 
+/// Returns the messages as they come back over AMQP 1.0, whose header cannot show that express was chosen.
+pub fn as_recoverable(mut sent: Vec<UserMessage>) -> Vec<UserMessage> {
+    for message in &mut sent {
+        message.delivery = DeliveryMode::Recoverable;
+    }
+    sent
+}
+
 pub fn assert_same(sent: &[UserMessage], mut arrived: Vec<UserMessage>) {
     // Sort, because higher priorities overtake lower ones.
     arrived.sort_by_key(|message| message.id().ordinal);

@@ -7,7 +7,7 @@ use testkit::{BrokerProfile, ProtonBroker};
 use super::{WINDOWS_QUEUE, route_to, setup};
 use crate::harness::blocking_machine::BlockingMachine;
 use crate::harness::process::{eventually, return_route};
-use crate::harness::round_trip::{assert_same, full};
+use crate::harness::round_trip::{as_recoverable, assert_same, full};
 use crate::harness::sender::deliver;
 use crate::replies::calls::reply;
 
@@ -51,6 +51,7 @@ fn a_round_trip_is_unchanged_through_service_bus_and_in_the_form_for_jms() {
         }));
         let bridge = setup.spawn();
         deliver(bridge.address, &sent);
+        let sent = as_recoverable(sent);
         assert_same(&sent, machine.wait_for(sent.len()));
     }
 }

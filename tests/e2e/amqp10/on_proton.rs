@@ -12,7 +12,7 @@ use testkit::{ProtonBroker, Proxy};
 use super::{WINDOWS_QUEUE, assert_command, route_to, setup};
 use crate::harness::blocking_machine::BlockingMachine;
 use crate::harness::process::{eventually, return_route, until};
-use crate::harness::round_trip::{assert_same, assorted, full};
+use crate::harness::round_trip::{as_recoverable, assert_same, assorted, full};
 use crate::harness::sender::{deliver, message, source};
 
 fn broker_with(queue: &Value) -> ProtonBroker {
@@ -33,6 +33,7 @@ fn a_round_trip_is_unchanged_after_a_malformed_message() {
     let machine = BlockingMachine::known_to(&setup, "win01");
     let (bridge, sent) = (setup.spawn(), assorted());
     deliver(bridge.address, &sent);
+    let sent = as_recoverable(sent);
     assert_same(&sent, machine.wait_for(sent.len()));
     assert_eq!(bridge.wait_for_event("delivery_unreadable")["queue"], "q");
 }

@@ -7,7 +7,7 @@ use super::{WINDOWS_QUEUE, assert_command, route_to, setup};
 use crate::harness::blocking_machine::BlockingMachine;
 use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use crate::harness::process::{return_route, route};
-use crate::harness::round_trip::{assert_same, assorted, full};
+use crate::harness::round_trip::{as_recoverable, assert_same, assorted, full};
 use crate::harness::sender::{deliver, message, runtime};
 use crate::harness::setup::Setup;
 use crate::replies::calls::{IDS, assert_replied, call, reply};
@@ -60,6 +60,8 @@ fn a_round_trip_is_unchanged_with_either_protocol() {
     let uri = SharedBroker::newest_uri().unwrap();
     let older = format!("[connectors.older]\ntype = 'amqp091'\nuris = ['{uri}']");
     for (there, back) in [("rabbit", "rabbit"), ("older", "rabbit"), ("rabbit", "older")] {
+        // RabbitMQ does not annotate the mode of a message from AMQP 0-9-1, as the bridge does.
+        let keeps_express = there == "rabbit";
         let queue = unique("round");
         runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
         let there = match there {
@@ -71,6 +73,7 @@ fn a_round_trip_is_unchanged_with_either_protocol() {
         let machine = BlockingMachine::known_to(&setup, "win01");
         let (bridge, sent) = (setup.spawn(), assorted());
         deliver(bridge.address, &sent);
+        let sent = if keeps_express { sent } else { as_recoverable(sent) };
         assert_same(&sent, machine.wait_for(sent.len()));
     }
 }

@@ -231,7 +231,8 @@ fn a_proxy_on_the_machine_of_the_bridge() {
     let (runtime, mut machine) = (tokio::runtime::Runtime::new().unwrap(), FakeQueueManager::new("win01"));
     let uri = SharedBroker::uri().unwrap();
     let builder = Builder::with_broker(&uri).impatient().settings(HTTP).listen(SocketAddr::from((OWN, 1801)));
-    let mut drill = Drill::on("proxy", builder.route("orders", &route("orders", "amq.topic", "new", "", "")).build());
+    let orders = route("orders", "amq.topic", "new", "transactional = false", "");
+    let mut drill = Drill::on("proxy", builder.route("orders", &orders).build());
     // The route refuses it, and the sender leaves before it has acknowledged the final acknowledgment.
     let mut order = crate::harness::orders_route::transactional(1);
     order.user.source_queue_manager = machine.guid;
