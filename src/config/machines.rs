@@ -95,7 +95,7 @@ impl PullSource {
     /// Returns whether a sender's direct name refers to the pulled queue.
     pub(crate) fn is_named(&self, name: &DirectName) -> bool {
         self.is_on(&name.address)
-            && super::queue_name::identity(&name.queue) == super::queue_name::identity(&self.queue.queue)
+            && super::queue_name::folded(&name.queue) == super::queue_name::folded(&self.queue.queue)
     }
 }
 

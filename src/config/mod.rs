@@ -67,7 +67,7 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use addresses::Addresses;
 pub use body::{BodyConversion, BodyPolicy};
-pub(crate) use body::{BodyReading, BodyWriting, CONVERTED_BODY_REMEDY, unrestored_bodies};
+pub(crate) use body::{BodyReading, BodyWriting};
 pub(crate) use brokers::Brokers;
 pub use changes::{ActiveConfig, FileFingerprints};
 pub(crate) use connector::ManagementConfig;
@@ -85,7 +85,7 @@ pub use process::{
     AdminConfig, HttpConfig, KeyCacheConfig, KeysConfig, LogConfig, LogFormat, LogLevel, ParseLogLevelError,
     QueueManagerConfig, StoreConfig,
 };
-pub(crate) use properties::{AmqpProperties, fill};
+pub(crate) use properties::{AmqpProperties, Correlation, fill};
 pub use queue_name::check_sub_queue;
 pub(crate) use replies::{ReplyOptions, ResponseQueue};
 pub(crate) use resolved::UnroutablePolicy;
@@ -286,7 +286,6 @@ pub(crate) fn load_for(
         ..options
     };
     config.warnings.extend(replies::warn_of_other_brokers(&config, &options));
-    config.warnings.extend(unrestored_bodies(&config, &options).into_iter().map(|(_, warning)| warning));
     Ok(Settings { config, options })
 }
 

@@ -20,8 +20,17 @@ pub(crate) struct AmqpProperties {
     pub(crate) kind: Option<String>,
     /// `to.message_id = "guid"`.
     pub(crate) has_guid_ids: bool,
-    /// `to.correlation_id = "msmq-id"`.
-    pub(crate) correlates_by_id: bool,
+    /// `to.correlation_id`. Without it, only a request that has no correlation id gets its own id there.
+    pub(crate) correlation: Option<Correlation>,
+}
+
+/// What a route publishes as the correlation id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Correlation {
+    /// The one that the sender has set, if any.
+    Keep,
+    /// The message's own MSMQ id.
+    MsmqId,
 }
 
 impl AmqpProperties {
@@ -48,12 +57,13 @@ impl AmqpProperties {
         if let Some(text) = kind.as_ref().filter(|text| !(1..=SHORT_STRING).contains(&text.value.len())) {
             to.error("type", text.line, format!("a type has 1 to {SHORT_STRING} bytes"));
         }
-        let is_chosen = |key, word| to.choice(key, &[("keep", false), (word, true)]).is_some_and(|choice| choice.value);
+        let has_guid_ids = to.choice("message_id", &[("keep", false), ("guid", true)]).is_some_and(|it| it.value);
+        let correlation = to.choice("correlation_id", &[("keep", Correlation::Keep), ("msmq-id", Correlation::MsmqId)]);
         Self {
             headers,
             kind: kind.map(|text| text.value),
-            has_guid_ids: is_chosen("message_id", "guid"),
-            correlates_by_id: is_chosen("correlation_id", "msmq-id"),
+            has_guid_ids,
+            correlation: correlation.map(|choice| choice.value),
         }
     }
 
@@ -63,7 +73,7 @@ impl AmqpProperties {
             ("to.headers", !self.headers.is_empty()),
             ("to.type", self.kind.is_some()),
             ("to.message_id", self.has_guid_ids),
-            ("to.correlation_id", self.correlates_by_id),
+            ("to.correlation_id", self.correlation.is_some()),
         ]
     }
 
@@ -73,7 +83,8 @@ impl AmqpProperties {
         let kind = self.kind.iter().map(|kind| format!("sets the type {}", Quoted(kind)));
         let ids = [
             self.has_guid_ids.then_some("publishes a GUID as message-id"),
-            self.correlates_by_id.then_some("publishes each message's MSMQ id as its correlation-id"),
+            (self.correlation == Some(Correlation::MsmqId))
+                .then_some("publishes each message's MSMQ id as its correlation-id"),
         ];
         headers.chain(kind).chain(ids.into_iter().flatten().map(str::to_owned))
     }

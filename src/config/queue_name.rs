@@ -293,6 +293,18 @@ pub(super) fn check_single(text: &str) -> Result<(), String> {
 /// The queue that receives order acknowledgments (MS-MQQB 2.2.4).
 const ORDER_QUEUE: &str = "order_queue$";
 
+/// Returns a name in a form that all its spellings share. Windows lowers a name letter by letter, so it gives `σ` where
+/// `to_lowercase` ends a word with `ς`. Stored names keep the form of `to_lowercase`.
+pub(crate) fn folded(name: &impl ToString) -> String {
+    let lower = name.to_string().to_lowercase();
+    if lower.contains('ς') { lower.replace('ς', "σ") } else { lower }
+}
+
+/// Compares format names without regard to case, as MSMQ does.
+pub(crate) fn is_same_name(one: &FormatName, other: &FormatName) -> bool {
+    one == other || folded(one) == folded(other)
+}
+
 /// Returns the key for comparing queues: MSMQ names are case-insensitive.
 pub(crate) fn identity(queue: &QueuePath) -> String {
     queue.to_string().to_lowercase()

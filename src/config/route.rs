@@ -454,7 +454,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
 
 /// Reports keys of a route from MSMQ that are valid alone, but not together.
 fn check_combinations(root: &Section<'_>, from: &MsmqSource, to: &AmqpTarget, properties: &AmqpProperties) {
-    if properties.correlates_by_id && to.routing_key.is_reply_to() {
+    if properties.correlation == Some(super::Correlation::MsmqId) && to.routing_key.is_reply_to() {
         let text = "a route with {reply_to} publishes replies, which get the id of their request; remove this key";
         root.section("to").key_error("correlation_id", text.to_owned());
     }

@@ -50,11 +50,6 @@ impl Route {
         self.fixed_key().filter(|_| names_queue)
     }
 
-    /// Like [`Self::fixed_queue`], but also returns the queue that the route declares behind its exchange.
-    pub(super) fn known_queue(&self, options: &RouteOptions) -> Option<String> {
-        self.fixed_queue().or_else(|| Some(self.declarations(options)?.into_iter().next()?.name))
-    }
-
     /// Returns the AMQP 1.0 node that all messages go to, if it is fixed.
     pub(crate) fn fixed_node(&self) -> Option<String> {
         let names_node = match self.to.form() {

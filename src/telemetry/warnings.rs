@@ -58,14 +58,12 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
          messages, or block the address if you do not know it"),
     ("body_incomplete", Loss::Nothing,
         "correct the publisher as the field \"reason\" says, and publish the message again if the reader needs the value"),
-    ("body_not_restored", Loss::Nothing, IN_SENTENCE),
     ("body_unread", Loss::Nothing, "correct the body in the sending program, or change to.body in the route"),
     ("body_unwritten", Loss::Nothing, "correct the body in the publisher, or change to.body in the route"),
     ("certificate_made", Loss::Nothing,
         "if an earlier certificate was lost, restore it and restart the bridge; otherwise register the new one with \
          the receivers that check the sender, in Active Directory with mqbridge directory register --apply"),
     ("change_waits_for_restart", Loss::Nothing, "restart the bridge when it suits you"),
-    ("charset_undeclared", Loss::Nothing, IN_SENTENCE),
     ("companion_not_stored", Loss::Copy,
         "run mqbridge status; if acknowledgments wait for a machine, make it reachable, and if the disk is full, free \
          space on it"),
@@ -222,7 +220,6 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("stream_without_replica", Loss::Nothing, IN_SENTENCE),
     ("takeover_failed", Loss::Nothing, "check the queue on Windows for duplicates"),
     ("tap_attached", Loss::Nothing, "no action is needed if the user with this uid may read messages"),
-    ("text_not_ascii", Loss::Nothing, IN_SENTENCE),
     ("token_renewal_failed", Loss::Nothing, IN_SENTENCE),
     ("watermark_not_written", Loss::Nothing, CHECK_DISK),
 ];

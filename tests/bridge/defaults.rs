@@ -3,14 +3,16 @@
 use bytes::Bytes;
 use connector_api::{IncomingMessage, Message, Value};
 use mqbridge::mqqb::wire::{
-    AckRequest, AddressList, BaseHeader, DeliveryMode, ListName, MultiQueueHeader, UserHeader, UserMessage, WideText,
+    AckRequest, AddressList, BaseHeader, DeliveryMode, Guid, ListName, MultiQueueHeader, QueueField, UserHeader,
+    UserMessage, WideText,
 };
 use mqbridge::security::{Authenticity, ClearBody, SignatureVersion};
 use test_support::machine::FakeQueueManager;
 
-use crate::harness::bridge::arrived;
+use crate::harness::bridge::{self, arrived};
 use crate::harness::orders_route::{FAILED, message, orders, ordinal, send, transactional};
-use crate::harness::setup::{Setup, route};
+use crate::harness::sender::source;
+use crate::harness::setup::{Setup, inward, route};
 use crate::harness::vectors::{self, ANY_HASH};
 
 const DEADLINE: &str = "msmq-deadline";
@@ -256,4 +258,38 @@ async fn a_long_extension_is_omitted_only_if_all_its_headers_are_unpacked() {
     assert_eq!(ordinals(&published), [5]);
     assert_eq!(published[0].headers.get("rbs2-msg-id"), Some(&Value::Text("1".to_owned())));
     assert_eq!(running.ordinals(FAILED), [1, 2, 3, 4]);
+}
+
+#[tokio::test]
+async fn a_greek_queue_name_matches_however_it_is_lowered_and_keeps_its_name_in_the_store() {
+    const STORED: &str = r"private$\παραγγελιες";
+    let setup = Setup::new("", &[("orders", inward("ΠΑΡΑΓΓΕΛΙΕΣ", "x", "journal = true"))]);
+    let running = setup.start().await;
+    let to = |(name, ordinal)| bridge::message(source(), &format!(r"OS:bridge01\private$\{name}"), ordinal);
+    send(&running, ["παραγγελιεσ", "παραγγελιες", "ΠΑΡΑΓΓΕΛΙΕΣ"].into_iter().zip(1..).map(to)).await;
+    running.wait_for_depth(&format!("{STORED};journal"), 3).await;
+    assert!(running.report().queues.iter().any(|queue| queue.name == STORED), "{:?}", running.report().queues);
+    assert_eq!(running.peek(r"private$\παραγγελιεσ;journal").len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_signed_request_that_got_its_own_id_as_correlation_id_still_verifies_after_a_relay() {
+    let mut machine = FakeQueueManager::new("win01");
+    machine.switch_on().await;
+    let setup = Setup::new("", &[orders("", TRANSPARENT), ("back", route(&machine.queue("orders"), "", TRANSPARENT))]);
+    setup.know(&[&machine]);
+    let running = setup.start().await;
+    let mut sent = message(1);
+    sent.user.response = QueueField::naming(&r"DIRECT=OS:win02\private$\r".parse().unwrap(), Guid::NULL).unwrap();
+    vectors::sign(&mut sent, SignatureVersion::V1);
+    send(&running, [sent]).await;
+    let published = arrived(&setup.system, 1).await.remove(0);
+    assert_eq!(published.correlation_id.as_ref(), Some(&published.message_id));
+    setup
+        .system
+        .put("out", IncomingMessage { correlation_id: published.correlation_id.clone(), ..delivery(&published) });
+    let received = machine.wait_for(1).await.remove(0);
+    assert_eq!(received.properties.correlation_id, [0; 20]);
+    let mut body = ClearBody::of(&received).unwrap();
+    assert!(Authenticity::of(&received, &mut body, &ANY_HASH).unwrap().proof().is_some());
 }

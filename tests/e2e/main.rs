@@ -13,6 +13,7 @@ mod captured;
 mod chaos;
 mod command_output;
 mod commands;
+mod converted_messages;
 mod credentials;
 mod dotnet;
 mod drill;

@@ -1,5 +1,5 @@
 //! Every form of text that the bridge converts or sends, crossed with the reader of that form in Mono. The reader gets
-//! the text, or the bridge warns with a remedy after which it does.
+//! the text, or the message fails with a remedy after which it does.
 
 use std::fs::{self, File};
 
@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use test_support::body_encoders::utf16;
 use test_support::machine::FakeQueueManager;
 use test_support::thread_log;
+use test_support::wait::until;
 use testkit::Mono;
 
 use crate::bodies::stdout;
@@ -22,8 +23,7 @@ const TEXTS: [&str; 2] = ["Käse für Zoë", "Чай №5"];
 const ACTIVEX: &str = "ActiveXMessageFormatter";
 
 /// Each route to MSMQ, with the reader that it is meant for. An encoding stands for a `StreamReader`.
-const ROUTES: [(&str, &str); 10] = [
-    ("", ACTIVEX),
+const ROUTES: [(&str, &str); 9] = [
     ("", "utf-8"),
     ("body_type = 'bstr'", ACTIVEX),
     ("body_type = 'lpstr'", ACTIVEX),
@@ -56,13 +56,13 @@ const FORMS: [(&str, &str); 17] = [
     ("utf-8 in utf-8+bom", "XmlDocument"),
 ];
 
-struct Program {
+pub(crate) struct Program {
     mono: Mono,
     folder: TempDir,
 }
 
 impl Program {
-    fn compile() -> Option<Self> {
+    pub(crate) fn compile() -> Option<Self> {
         let program = Self { mono: testkit::require("mono", Mono::installed())?, folder: TempDir::new().unwrap() };
         let libraries = ["System.Messaging", "System.Runtime.Serialization"];
         let source = "tests/e2e/text_readers/Texts.cs".as_ref();
@@ -78,6 +78,11 @@ impl Program {
         let output = String::from_utf8(stdout(command.stdin(File::open(input).unwrap()))).unwrap();
         assert_eq!(output.lines().count(), lines.len());
         output.lines().map(str::to_owned).collect()
+    }
+
+    /// Returns what `reader` reads in a message.
+    pub(crate) fn read(&self, reader: &str, message: &MessageProperties) -> String {
+        self.run([format!("read\t{reader}\t{}\t{}", message.body_type, Base64::encode_string(&message.body))]).remove(0)
     }
 
     /// Fails unless the reader of each cell gets its text.
@@ -106,8 +111,8 @@ impl Cell {
     }
 }
 
-/// Sends a delivery through a route with the keys `to`. Returns the message, and the warnings about it.
-async fn to_windows(to: &str, delivery: &IncomingMessage) -> (MessageProperties, String) {
+/// Sends a delivery through a route with the keys `to`. Returns the message, or the warning that it has failed.
+async fn to_windows(to: &str, delivery: &IncomingMessage) -> Result<MessageProperties, String> {
     let mut machine = FakeQueueManager::new("win01");
     machine.switch_on().await;
     let setup = Setup::new("", &[("back", setup::route(&machine.queue("q"), "", to))]);
@@ -115,10 +120,13 @@ async fn to_windows(to: &str, delivery: &IncomingMessage) -> (MessageProperties,
     let bridge = setup.start().await;
     thread_log::take_lines("");
     setup.system.put("out", delivery.clone());
-    let message = machine.wait_for(1).await.remove(0);
+    let has_ended = || !machine.inbox.messages().is_empty() || !setup.system.refused("out").is_empty();
+    until("it has arrived or failed", has_ended).await;
     let warnings = thread_log::take_lines("WARN").concat();
     bridge.crash().await;
-    (message.properties, warnings)
+    let Some(message) = machine.inbox.messages().pop() else { return Err(warnings) };
+    assert_eq!(warnings, "");
+    Ok(message.properties)
 }
 
 async fn to_broker(to: &str, body: &[u8], body_type: u32) -> IncomingMessage {
@@ -132,6 +140,7 @@ async fn to_broker(to: &str, body: &[u8], body_type: u32) -> IncomingMessage {
     IncomingMessage {
         body: published.body.bytes().clone(),
         content_type: Some(published.content_type),
+        content_encoding: published.content_encoding,
         message_id: Some(published.message_id),
         headers: published.headers,
         ..incoming("")
@@ -164,20 +173,18 @@ async fn every_reader_on_windows_gets_the_text_or_a_remedy_that_works() {
             let json = format!(r#"{{"Note":{{"Text":"{text}"}}}}"#);
             for delivery in published(if keys == "body = 'xml'" { &json } else { text }) {
                 let name = format!("{keys:?}, {:?}, {:?}", delivery.content_type, delivery.content_encoding);
-                let (mut sent, warnings) = to_windows(keys, &delivery).await;
-                let mut reader = reader;
-                if !warnings.is_empty() {
-                    let remedy = if reader == ACTIVEX { "body = \"activex-string\"" } else { "code_page" };
-                    assert!(warnings.contains(&format!("set to.{remedy}")), "{name}: {warnings}");
-                    let keys = if reader == ACTIVEX { remedy } else { "code_page = 'utf-8'" };
-                    let (repaired, warnings) = to_windows(keys, &delivery).await;
-                    assert_eq!(warnings, "", "{name}");
-                    sent = repaired;
-                    reader = if reader == ACTIVEX { ACTIVEX } else { "utf-8" };
-                } else if keys.is_empty() {
-                    // Without a setting, the body type says whether the body is a string or bytes.
-                    reader = if sent.body_type == 0 { "utf-8" } else { ACTIVEX };
-                }
+                let (sent, reader) = match to_windows(keys, &delivery).await {
+                    // A string in UTF-16 has the body type of one.
+                    Ok(sent) if keys.is_empty() && sent.body_type == 8 => (sent, ACTIVEX),
+                    Ok(sent) => (sent, reader),
+                    Err(cause) => {
+                        let remedy = if reader == ACTIVEX { "body = \"activex-string\"" } else { "code_page" };
+                        assert!(cause.contains(&format!("set to.{remedy}")), "{name}: {cause}");
+                        let (keys, reader) =
+                            if reader == ACTIVEX { (remedy, ACTIVEX) } else { ("code_page = 'utf-8'", "utf-8") };
+                        (to_windows(keys, &delivery).await.unwrap(), reader)
+                    }
+                };
                 cells.push(Cell::new(name, reader, text, sent.body_type, &sent.body));
             }
         }
@@ -207,14 +214,40 @@ async fn every_text_from_windows_is_read_by_a_service_and_on_its_way_back() {
                 let json = to_broker(&format!("body = 'json'\ncode_page = '{code_page}'"), &body, body_type).await;
                 cells.push(Cell::new(format!("{form} as JSON"), "JSON", text, 0, &json.body));
             }
-            let (mut sent, warnings) = to_windows("", &converted).await;
-            if !warnings.is_empty() {
-                assert!(warnings.contains("set to.body"), "{form}: {warnings}");
-                let keys = if body_type == 0 { "body = 'xml-string'" } else { "body = 'binary-string'" };
-                (sent, _) = to_windows(keys, &converted).await;
-            }
+            let sent = match to_windows("", &converted).await {
+                Ok(sent) => sent,
+                Err(cause) => {
+                    assert!(cause.contains("set to.body"), "{form}: {cause}");
+                    let keys = if body_type == 0 { "body = 'xml-string'" } else { "body = 'binary-string'" };
+                    to_windows(keys, &converted).await.unwrap()
+                }
+            };
             let reader = if reader == "code page" { code_page } else { reader };
             cells.push(Cell::new(format!("{form} on its way back"), reader, text, sent.body_type, &sent.body));
+        }
+    }
+    program.judge(&cells);
+}
+
+#[tokio::test]
+async fn json_and_xml_that_are_published_as_strings_are_parsed_from_the_body_stream() {
+    let Some(program) = Program::compile() else { return };
+    thread_log::install();
+    let mut cells = Vec::new();
+    for text in TEXTS {
+        let (json, xml) = (format!("\"{text}\""), format!("<Note><Text>{text}</Text></Note>"));
+        // What a `StringWriter` of .NET writes.
+        let declared = format!("<?xml version=\"1.0\" encoding=\"utf-16\"?>{xml}");
+        for (keys, body, reader) in [
+            ("", &json, "JSON"),
+            ("", &xml, "XmlMessageFormatter for a class"),
+            ("body = 'xml'", &xml, "XmlMessageFormatter for a class"),
+            ("body = 'xml'", &declared, "XmlDocument"),
+        ] {
+            for delivery in &published(body)[..3] {
+                let sent = to_windows(keys, delivery).await.unwrap();
+                cells.push(Cell::new(format!("{keys:?}, {body}"), reader, text, sent.body_type, &sent.body));
+            }
         }
     }
     program.judge(&cells);

@@ -160,6 +160,7 @@ fn message(queue: &str, number: u32, body: &Bytes) -> Message {
         durable: true,
         expiration: None,
         content_type: "text/xml".to_owned(),
+        content_encoding: None,
         headers,
         body: Body::Clear(body.clone()),
     }

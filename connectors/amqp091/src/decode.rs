@@ -5,7 +5,7 @@ use connector_api::{Address, Headers, IncomingMessage, Value};
 use lapin::message::Delivery;
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 
-use crate::large_properties;
+use crate::{converted, large_properties};
 
 const TRANSIENT: u8 = 1;
 const PERSISTENT: u8 = 2;
@@ -16,7 +16,7 @@ pub(crate) fn incoming(delivery: Delivery) -> IncomingMessage {
     let Delivery { exchange, routing_key, redelivered, properties, data, .. } = delivery;
     let (properties, body) = large_properties::unpack(properties, Bytes::from(data));
     let address = Address { exchange: exchange.to_string(), routing_key: routing_key.to_string() };
-    IncomingMessage {
+    let mut message = IncomingMessage {
         message_id: text(properties.message_id().as_ref()),
         correlation_id: text(properties.correlation_id().as_ref()),
         reply_to: text(properties.reply_to().as_ref()),
@@ -33,7 +33,9 @@ pub(crate) fn incoming(delivery: Delivery) -> IncomingMessage {
         headers: properties.headers().as_ref().map_or_default(table),
         redelivered,
         ..IncomingMessage::new(address, body)
-    }
+    };
+    converted::restore(&mut message);
+    message
 }
 
 fn text(property: Option<&ShortString>) -> Option<String> {

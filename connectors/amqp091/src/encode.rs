@@ -46,6 +46,7 @@ impl Publish {
 
         let strings = [
             Some(&message.content_type),
+            message.content_encoding.as_ref(),
             correlation_id.as_ref(),
             reply_to.as_ref(),
             expiration.as_ref(),
@@ -73,6 +74,9 @@ impl Publish {
             .with_content_type(short("content type", message.content_type)?)
             .with_delivery_mode(if message.durable { PERSISTENT } else { TRANSIENT })
             .with_message_id(short("message id", message_id)?);
+        if let Some(charset) = message.content_encoding {
+            properties = properties.with_content_encoding(short("content encoding", charset)?);
+        }
         if let Some(priority) = priority {
             properties = properties.with_priority(priority);
         }
@@ -182,6 +186,7 @@ mod tests {
             durable: true,
             expiration: None,
             content_type: "text/xml".to_owned(),
+            content_encoding: None,
             headers,
             body: Body::Clear(Bytes::from_static(b"<a/>")),
         }

@@ -27,6 +27,7 @@ mod closing_inlets;
 mod config;
 mod confirm;
 mod connection;
+mod converted;
 mod cork;
 mod declarations;
 mod decode;

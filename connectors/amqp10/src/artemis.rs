@@ -1,6 +1,7 @@
 //! Looks up Artemis addresses through the management API, because a link would create them. See "Management" in
 //! Artemis's user manual.
 
+use connector_api::amqp10::EncodedValue;
 use fe2o3_amqp::frames::amqp::FrameBody;
 use fe2o3_amqp::types::definitions::Role;
 use fe2o3_amqp::types::messaging::DeliveryState;
@@ -9,7 +10,6 @@ use serde::de::DeserializeOwned;
 
 use crate::address::{Node, NodeKind};
 use crate::connection::Connection;
-use crate::encoded_value::EncodedValue;
 use crate::error::BrokerError;
 use crate::request::{Request, RequestEvent, RequestLinks, ResponseAddress};
 use crate::target::wrong_kind;

@@ -2,17 +2,14 @@
 //! nesting depth and the number of values are bounded.
 
 use bytes::Bytes;
-use connector_api::{Address, Headers, IncomingMessage, MAX_DEPTH, MAX_VALUES, Value};
+use connector_api::amqp10::{BodySections, EncodedValue, Section, code, correct_charset, id_text, seconds, value};
+use connector_api::{Address, Headers, IncomingMessage, MAX_VALUES, Value};
 
 use crate::encode::{LABEL, NESTED, TRANSACTION, TRANSACTION_PARTS, TRANSIENT};
-use crate::encoded_value::{EncodedValue, Section, big_endian, code};
 use crate::message_form::expiry::ExpiryFields;
 use crate::message_form::ids::{self, ID_TYPE};
 use crate::message_form::{MessageForm, jms_names, text_body};
-use crate::writer::{COEFFICIENT_BITS, EXPONENT_BIAS};
 
-/// The message type for a body that is left AMQP-encoded. RabbitMQ uses the same value when it converts to 0-9-1.
-const ENCODED: &str = "amqp-1.0";
 const DELIVERY_COUNT: &str = "x-delivery-count";
 /// RabbitMQ's form of `x-death`, by which the bridge recognises a message that it has rejected.
 const DEATHS: &str = "x-opt-deaths";
@@ -23,19 +20,17 @@ pub(crate) fn incoming(payload: &Bytes, source: &str, form: MessageForm) -> Opti
     let address = Address { exchange: String::new(), routing_key: source.to_owned() };
     let mut message =
         IncomingMessage { durable: rules.is_durable_by_default, ..IncomingMessage::new(address, Bytes::new()) };
-    let (mut rest, mut headers, mut further) = (&payload[..], Vec::new(), Vec::new());
-    let (mut expiry, mut id_type, mut is_string) = (ExpiryFields::default(), None, false);
+    let (mut rest, mut headers, mut body) = (&payload[..], Vec::new(), BodySections::default());
+    let (mut expiry, mut id_type) = (ExpiryFields::default(), None);
     // RabbitMQ's classic queues keep no delivery count. Service Bus does not use first-acquirer.
     let mut was_acquired = false;
     let mut delivery_count = 0;
     while !rest.is_empty() {
         let before = rest;
         let (section, item) = EncodedValue::take_section(&mut rest)?;
-        let is_bytes = matches!(item.code, code::BINARY8 | code::BINARY32 | code::NULL);
-        let mut body: &[u8] = &[];
         match section {
             Section::Header => {
-                (was_acquired, delivery_count) = header(&mut message, &mut expiry, &item.children()?);
+                (was_acquired, delivery_count) = header(&mut message, &mut expiry, item.fields()?);
             }
             Section::Annotations => {
                 let entries = item.entries()?;
@@ -46,33 +41,18 @@ pub(crate) fn incoming(payload: &Bytes, source: &str, form: MessageForm) -> Opti
                 was_acquired &= !expiry.has_dead_letter_annotation;
                 headers.extend(annotations(&mut message, entries)?);
             }
-            Section::Properties => id_type = properties(&mut message, &mut expiry, &item.children()?, form),
+            Section::Properties => id_type = properties(&mut message, &mut expiry, &item.fields()?, form),
             Section::ApplicationProperties => headers.extend(item.entries()?),
-            Section::Data | Section::Value if is_bytes || item.text().is_some() => {
-                (body, is_string) = (item.data, !is_bytes);
-            }
-            Section::Data | Section::Value | Section::Sequence => {
-                message.kind = Some(ENCODED.to_owned());
-                body = &before[..before.len() - rest.len()];
-            }
-            Section::DeliveryAnnotations | Section::Footer => {}
-        }
-        if message.body.is_empty() {
-            message.body = payload.slice_ref(body);
-        } else {
-            further.extend_from_slice(body);
+            _ => body.add(section, item, &before[..before.len() - rest.len()]),
         }
         if headers.len() > MAX_VALUES {
             return None;
         }
     }
     message.redelivered = delivery_count > 0 || was_acquired && dialect.marks_redeliveries;
-    if !further.is_empty() {
-        message.body = [&message.body[..], &further].concat().into();
-    }
     message.expiration = rules.expiry.time_left(expiry, source, form.clock);
-    if is_string && form.jms_text_messages {
-        text_body::restore(&mut message);
+    if body.finish(payload, &mut message) {
+        if form.jms_text_messages { text_body::restore(&mut message) } else { correct_charset(&mut message) }
     }
     set_headers(&mut message, headers, id_type, form)?;
     // RabbitMQ's own annotation also counts the returns that were no failures.
@@ -113,15 +93,10 @@ fn set_headers(
     Some(())
 }
 
-/// Returns the first `N` fields, with null for missing ones.
-fn padded<'a, const N: usize>(fields: &[EncodedValue<'a>]) -> [EncodedValue<'a>; N] {
-    std::array::from_fn(|index| fields.get(index).copied().unwrap_or(EncodedValue { code: code::NULL, data: &[] }))
-}
-
 /// Applies the header section. Returns whether another link may have acquired the message before, and its
 /// delivery count.
-fn header(message: &mut IncomingMessage, expiry: &mut ExpiryFields, fields: &[EncodedValue<'_>]) -> (bool, u64) {
-    let [durable, priority, ttl, first_acquirer, delivery_count] = padded(fields);
+fn header(message: &mut IncomingMessage, expiry: &mut ExpiryFields, fields: [EncodedValue<'_>; 5]) -> (bool, u64) {
+    let [durable, priority, ttl, first_acquirer, delivery_count] = fields;
     if durable.code != code::NULL {
         message.durable = durable.is_true();
     }
@@ -157,15 +132,14 @@ fn annotations<'a>(
 fn properties(
     message: &mut IncomingMessage,
     expiry: &mut ExpiryFields,
-    fields: &[EncodedValue<'_>],
+    fields: &[EncodedValue<'_>; 11],
     form: MessageForm,
 ) -> Option<&'static str> {
     let dialect = form.dialect;
-    let [id, user, _to, subject, reply_to, correlation, content_type, encoding, expiry_time, creation, group] =
-        padded(fields);
+    let [id, user, _to, subject, reply_to, correlation, content_type, encoding, expiry_time, creation, group] = *fields;
     let text = |item: EncodedValue<'_>| item.text().map(str::to_owned);
-    message.message_id = ids::to_text(id);
-    message.correlation_id = ids::to_text(correlation);
+    message.message_id = id_text(id);
+    message.correlation_id = id_text(correlation);
     message.user_id = str::from_utf8(user.data).ok().filter(|user| !user.is_empty()).map(str::to_owned);
     message.reply_to = reply_to.text().map(|address| dialect.name(address));
     message.content_type = text(content_type);
@@ -177,50 +151,4 @@ fn properties(
         message.headers.set(LABEL, Value::Text(subject));
     }
     ids::type_name(if message.correlation_id.as_ref().is_some_and(|id| !id.is_empty()) { correlation } else { id })
-}
-
-fn seconds(time: EncodedValue<'_>) -> Option<u64> {
-    u64::try_from(time.signed()? / 1000).ok()
-}
-
-/// Converts a header value; types without an equivalent stay bytes. `room` is the remaining value budget.
-fn value(item: EncodedValue<'_>, depth: usize, room: &mut usize) -> Value {
-    let known = if item.is_compound() { compound(item, depth, room) } else { simple(item) };
-    known.unwrap_or_else(|| Value::Bytes(Bytes::copy_from_slice(item.data)))
-}
-
-fn compound(item: EncodedValue<'_>, depth: usize, room: &mut usize) -> Option<Value> {
-    if depth >= MAX_DEPTH {
-        return None;
-    }
-    if matches!(item.code, code::MAP8 | code::MAP32) {
-        let entries = item.entries()?;
-        *room = std::mem::take(room).checked_sub(entries.len())?;
-        let entries = entries.into_iter().map(|(name, item)| (name.to_owned().into(), value(item, depth + 1, room)));
-        return Some(Value::Table(entries.collect()));
-    }
-    let children = item.children()?;
-    *room = std::mem::take(room).checked_sub(children.len())?;
-    Some(Value::List(children.into_iter().map(|item| value(item, depth + 1, room)).collect()))
-}
-
-fn simple(item: EncodedValue<'_>) -> Option<Value> {
-    let bits = || big_endian(item.data);
-    Some(match item.code {
-        code::NULL => Value::Null,
-        code::TRUE | code::FALSE | code::BOOLEAN => Value::Bool(item.is_true()),
-        code::FLOAT => Value::Float(f32::from_bits(bits() as u32).into()),
-        code::DOUBLE => Value::Float(f64::from_bits(bits())),
-        code::TIMESTAMP => Value::Timestamp(seconds(item)?),
-        code::CHAR => Value::Text(char::from_u32(bits() as u32)?.into()),
-        code::UUID => Value::Text(ids::uuid(item.data)),
-        code::DECIMAL64 => Value::Decimal {
-            scale: EXPONENT_BIAS.checked_sub(bits() >> COEFFICIENT_BITS)?.try_into().ok()?,
-            unscaled: (bits() % (1 << COEFFICIENT_BITS)).try_into().ok()?,
-        },
-        _ => match item.text() {
-            Some(text) => Value::Text(text.to_owned()),
-            None => Value::Int(item.signed().or_else(|| item.unsigned()?.try_into().ok())?),
-        },
-    })
 }

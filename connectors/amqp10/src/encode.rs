@@ -6,9 +6,9 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use connector_api::amqp10::{Section, code};
 use connector_api::{DeliveryError, GROUP_ID, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
 
-use crate::encoded_value::{Section, code};
 use crate::message_form::ids::{self, ID_TYPE};
 use crate::message_form::property_values::PropertyTypes;
 use crate::message_form::text_body::{JmsBody, is_false_text, jms_body};
@@ -87,7 +87,10 @@ pub(crate) fn sections(message: &Message, to: &str, form: MessageForm) -> Result
             None => out.null(),
         }
         out.variable(code::SYMBOL8, message.content_type.as_bytes());
-        out.null(); // content-encoding
+        match &message.content_encoding {
+            Some(charset) => out.variable(code::SYMBOL8, charset.as_bytes()),
+            None => out.null(),
+        }
         out.time(message.expiration.map(|ttl| expiry::expiry_time(ttl, clock())));
         out.time(message.timestamp.map(milliseconds));
         out.text(header(GROUP_ID));

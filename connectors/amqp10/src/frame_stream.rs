@@ -4,6 +4,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::{Buf, BytesMut};
+use connector_api::amqp10::EncodedValue;
 use connector_api::{Fault, FaultKind};
 use fe2o3_amqp::frames::amqp::{Frame, FrameBody, FrameDecoder};
 use fe2o3_amqp::transport::Transport;
@@ -12,7 +13,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, Empty, Join, ReadHalf, Writ
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::codec::Decoder;
 
-use crate::encoded_value::EncodedValue;
 use crate::error::BrokerError;
 
 /// The maximum frame size in both directions.

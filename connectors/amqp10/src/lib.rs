@@ -15,7 +15,6 @@ mod decode;
 mod dialect;
 mod direction;
 mod encode;
-mod encoded_value;
 mod error;
 mod frame_stream;
 mod inbox;

@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
+use connector_api::amqp10::{EncodedValue, Section, code};
 use fe2o3_amqp::frames::amqp::FrameBody;
 use fe2o3_amqp::types::definitions::{Role, SenderSettleMode};
 use fe2o3_amqp::types::messaging::{Accepted, Source};
 use fe2o3_amqp::types::performatives::{Attach, Transfer};
 
 use crate::address::Node;
-use crate::encoded_value::{EncodedValue, Section, code};
 use crate::error::BrokerError;
 use crate::frame_stream::malformed;
 use crate::link::{self, credit_in, handle_in, has_node};

@@ -2,12 +2,7 @@
 
 use bytes::BufMut;
 use connector_api::Value;
-
-use crate::encoded_value::{Section, code};
-
-/// The exponent bias of IEEE 754 decimal64.
-pub(crate) const EXPONENT_BIAS: u64 = 398;
-pub(crate) const COEFFICIENT_BITS: u32 = 53;
+use connector_api::amqp10::{COEFFICIENT_BITS, EXPONENT_BIAS, Section, code};
 
 pub(crate) type HeaderEntry<'a> = (&'a str, &'a Value);
 

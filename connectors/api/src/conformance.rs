@@ -533,6 +533,7 @@ pub fn numbered(address: &Address, number: usize) -> Message {
         durable: true,
         expiration: None,
         content_type: "text/plain".to_owned(),
+        content_encoding: None,
         headers,
         body: Body::Clear(Bytes::from(format!("body of {number}"))),
     }
@@ -574,6 +575,7 @@ fn assorted(address: &Address, largest_body: usize) -> Vec<Message> {
         priority: 7,
         expiration: Some(123_456_789),
         content_type: "application/octet-stream".to_owned(),
+        content_encoding: None,
         headers,
         ..numbered(address, 0)
     };

@@ -11,6 +11,7 @@
 //! ([`reconnect`]). [`SharedCredentials`] lets them pick up a rotated password, and a [`Reporter`] logs their
 //! connection events and remembers each [`Fault`].
 
+pub mod amqp10;
 mod broker;
 mod compat;
 pub mod conformance;

@@ -33,6 +33,8 @@ pub struct Message {
     pub expiration: Option<u64>,
     /// MIME type of the body.
     pub content_type: String,
+    /// The charset of a text, for clients such as Spring AMQP and kombu, which do not look for it in the content type.
+    pub content_encoding: Option<String>,
     /// The application headers.
     pub headers: Headers,
     /// The body.

@@ -3,12 +3,10 @@
 
 use std::borrow::Cow;
 
-use encoding_rs::Encoding;
-
 use crate::decode_error::{BodyDecodeError, malformed, unsupported};
 use crate::json::{JsonWriter, not_finite};
 use crate::values::{self, UtcOffset};
-use crate::{CodePage, OutputFormat, limits, text, xml};
+use crate::{Charset, CodePage, OutputFormat, limits, text, xml};
 
 /// The body types of a byte array: the one that COM and .NET use, and the one that BizTalk uses.
 pub(crate) const BYTES: [u32; 2] = [0x1011, 0x2011];
@@ -43,19 +41,19 @@ pub(crate) fn is_self_describing(body_type: u32) -> bool {
     body_type != 0 && body_type != DOTNET_BINARY && !BYTES.contains(&body_type)
 }
 
-/// Returns the converted body, and the original encoding if it is a string that stays text.
+/// Returns the converted body, and the original charset if it is a string that stays text.
 pub(crate) fn read(
     body: &[u8],
     body_type: u32,
     wanted: OutputFormat,
     code_page: Option<CodePage>,
-) -> Result<(Vec<u8>, Option<&'static Encoding>), BodyDecodeError> {
+) -> Result<(Vec<u8>, Option<Charset>), BodyDecodeError> {
     let value = value(body, body_type, code_page)?;
-    let encoding = match &value {
-        VariantValue::String(decoded) if wanted == OutputFormat::Text => Some(decoded.encoding),
+    let charset = match &value {
+        VariantValue::String(decoded) if wanted == OutputFormat::Text => Some(decoded.charset),
         _ => None,
     };
-    Ok((convert(value, wanted, body.len())?, encoding))
+    Ok((convert(value, wanted, body.len())?, charset))
 }
 
 fn convert(value: VariantValue, wanted: OutputFormat, size: usize) -> Result<Vec<u8>, BodyDecodeError> {

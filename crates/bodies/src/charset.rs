@@ -4,14 +4,15 @@ use std::borrow::Cow;
 
 use encoding_rs::Encoding;
 
-use crate::{BodyEncodeError, code_page};
+use crate::xml::encoding::declared_as;
+use crate::{BodyEncodeError, CodePage, activex, code_page, text};
 
 /// The values of `content-encoding` for compressed bodies, from HTTP, Spring AMQP and compression libraries.
 const COMPRESSIONS: [&str; 14] = [
     "br", "brotli", "bz2", "bzip2", "compress", "deflate", "gzip", "lz4", "lzma", "snappy", "xz", "zip", "zlib", "zstd",
 ];
 
-/// The encoding of a published text.
+/// The encoding of a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Charset {
     encoding: &'static Encoding,
@@ -49,6 +50,12 @@ impl Charset {
     /// UTF-8.
     pub const UTF_8: Self = Self::new(encoding_rs::UTF_8);
 
+    /// UTF-16 as Windows writes it.
+    pub const UTF_16LE: Self = Self::new(encoding_rs::UTF_16LE);
+
+    /// What all code pages have in common.
+    pub(crate) const ASCII: Self = Self { encoding: encoding_rs::WINDOWS_1252, alias: Some(Alias::Ascii) };
+
     pub(crate) const fn new(encoding: &'static Encoding) -> Self {
         Self { encoding, alias: None }
     }
@@ -73,6 +80,20 @@ impl Charset {
         name.map(|name| Self::named(name).ok_or_else(|| CharsetError::Unknown(name.to_owned()))).transpose()
     }
 
+    /// Returns the charset of a body of type 30, if the body shows it or `code_page` names it.
+    pub fn of_8_bit_text(body: &[u8], code_page: Option<CodePage>) -> Option<Self> {
+        text::ansi_charset(body, code_page).ok()
+    }
+
+    /// Returns whether this is UTF-16, in either byte order.
+    pub fn is_wide(self) -> bool {
+        self.encoding == encoding_rs::UTF_16LE || self.encoding == encoding_rs::UTF_16BE
+    }
+
+    pub(crate) const fn encoding(self) -> &'static Encoding {
+        self.encoding
+    }
+
     /// Returns the standard name.
     pub fn name(self) -> &'static str {
         match self.alias {
@@ -82,7 +103,7 @@ impl Charset {
         }
     }
 
-    fn named(name: &str) -> Option<Self> {
+    pub(crate) fn named(name: &str) -> Option<Self> {
         let encoding = encoding_named(name)?;
         let alias = if encoding == encoding_rs::UTF_16LE && compact(name) != "utf16le" {
             Some(Alias::Utf16)
@@ -104,6 +125,23 @@ impl Charset {
         let text = charset.encoding.decode_without_bom_handling_and_without_replacement(body);
         text.filter(|text| charset.alias != Some(Alias::Ascii) || text.is_ascii())
             .ok_or_else(|| BodyEncodeError::about_form(format!("it is not valid {} text", charset.name())))
+    }
+
+    /// Encodes a text exactly, with an XML declaration that matches, or names the first character that the charset lacks.
+    pub(crate) fn encode(self, text: &str) -> Result<Vec<u8>, BodyEncodeError> {
+        if self.encoding == encoding_rs::UTF_16BE {
+            return Ok(declared_as(text, "utf-16").encode_utf16().flat_map(u16::to_be_bytes).collect());
+        }
+        if self.encoding == encoding_rs::UTF_16LE {
+            return Ok(activex::write_text(&declared_as(text, "utf-16")));
+        }
+        if self == Self::ASCII {
+            let unknown =
+                || BodyEncodeError::new("its text goes beyond ASCII, and nothing names the reader's code page");
+            return text.is_ascii().then(|| declared_as(text, "utf-8").as_bytes().to_vec()).ok_or_else(unknown);
+        }
+        let code_page = CodePage::of(self.encoding);
+        code_page.encode(&declared_as(text, code_page.xml_name()))
     }
 }
 

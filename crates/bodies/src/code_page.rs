@@ -5,12 +5,12 @@ use std::str::FromStr;
 
 use encoding_rs::{EncoderResult, Encoding};
 
-use crate::{BodyEncodeError, charset};
+use crate::{BodyEncodeError, Charset, charset};
 
 /// The OEM code pages of Windows that `encoding_rs` lacks.
 const OEM_PAGES: [u16; 16] = [437, 720, 737, 775, 850, 852, 855, 857, 858, 860, 861, 862, 863, 864, 865, 869];
 
-/// The encoding in which a Windows program keeps 8-bit text. The default is windows-1252.
+/// The encoding in which a Windows program keeps 8-bit text.
 ///
 /// It is parsed from a name or a number, such as `windows-1251`, `cp1251`, `1251`, `shift_jis` or `65001`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,8 +34,9 @@ impl CodePage {
         Self(encoding)
     }
 
-    pub(crate) fn encoding(self) -> &'static Encoding {
-        self.0
+    /// Returns the charset of text in this code page.
+    pub const fn charset(self) -> Charset {
+        Charset::new(self.0)
     }
 
     /// Returns the name for an XML declaration that Windows reads.
@@ -78,12 +79,6 @@ impl CodePage {
         }
         let decoded = self.0.decode_without_bom_handling(encoded).0;
         text.chars().zip(decoded.chars()).find(|(before, after)| before != after).map(|(before, _)| before)
-    }
-}
-
-impl Default for CodePage {
-    fn default() -> Self {
-        Self(encoding_rs::WINDOWS_1252)
     }
 }
 

@@ -52,9 +52,11 @@ pub use options::{JsonShape, ReadOptions, WriteFormat, WriteOptions};
 pub use original_text::OriginalText;
 pub use reading::{read, read_with};
 pub use schema::{InvalidSchema, Schema, SchemaBody, SchemaMismatch};
+pub use text::is_utf8_text;
 pub use transcoding::transcode;
 pub use wcf::writer::*;
 pub use writing::{write, write_declared, write_with};
+pub use xml::encoding::is_xml;
 
 #[doc(hidden)]
 pub use crate::compat::root::*;

@@ -22,8 +22,8 @@ pub struct ReadOptions {
     pub shape: JsonShape,
     /// The XML elements that are lists.
     pub lists: Lists,
-    /// The code page of 8-bit text that does not declare its own. It applies to body type 30, where the default is
-    /// windows-1252, and to untyped text that is not UTF-8, which is otherwise not read.
+    /// The code page of 8-bit text that does not declare its own. It applies to body type 30, and to untyped text that
+    /// is not UTF-8. Without it, such text is read only if it is ASCII.
     pub code_page: Option<CodePage>,
 }
 

@@ -2,12 +2,11 @@
 
 use std::borrow::Cow;
 
-use encoding_rs::Encoding;
-
 use crate::decode_error::{BodyDecodeError, unsupported};
 use crate::formats::{JSON, TEXT, XML};
 use crate::{
-    BodyFormat, DecodedBody, DecodedMessage, OriginalText, OutputFormat, ReadOptions, activex, nrbf, text, wcf, xml,
+    BodyFormat, Charset, DecodedBody, DecodedMessage, OriginalText, OutputFormat, ReadOptions, activex, nrbf, text,
+    wcf, xml,
 };
 
 /// Converts a body to text or JSON. `body_type` is the message's body type, such as 8 for a string or 768 for .NET
@@ -27,11 +26,11 @@ pub fn read_with<'a>(
 ) -> Result<DecodedMessage<'a>, BodyDecodeError> {
     let json_or = |other| if wanted == OutputFormat::Json { JSON } else { other };
     let read_activex = || {
-        let (converted, encoding) = activex::read(body, body_type, wanted, options.code_page)?;
-        Ok((DecodedBody::new(converted, json_or(TEXT), BodyFormat::ActiveX), encoding))
+        let (converted, charset) = activex::read(body, body_type, wanted, options.code_page)?;
+        Ok((DecodedBody::new(converted, json_or(TEXT), BodyFormat::ActiveX), charset))
     };
     let mut soap_action = None;
-    let (decoded, encoding) = if body.is_empty() {
+    let (decoded, charset) = if body.is_empty() {
         (DecodedBody { body: body.into(), content_type: TEXT, form: None }, None)
     } else if activex::is_self_describing(body_type) {
         read_activex()?
@@ -49,12 +48,12 @@ pub fn read_with<'a>(
             None => return unsupported("its format is not recognized"),
         }
     };
-    let original = encoding.map(|encoding| OriginalText::of(body, body_type, encoding));
+    let original = charset.map(|charset| OriginalText::of(body, body_type, charset));
     Ok(DecodedMessage { decoded, soap_action, original })
 }
 
 /// A converted body, with its original encoding if the conversion has changed nothing else.
-type Converted<'a> = (DecodedBody<'a>, Option<&'static Encoding>);
+type Converted<'a> = (DecodedBody<'a>, Option<Charset>);
 
 /// Converts XML, JSON or plain text. Returns `None` for a body that is to be treated as bytes.
 fn read_text<'a>(
@@ -63,24 +62,27 @@ fn read_text<'a>(
     wanted: OutputFormat,
     options: &ReadOptions,
 ) -> Result<Option<Converted<'a>>, BodyDecodeError> {
-    let text::Decoded { text, encoding } = match text::decode_untyped(body, options.code_page) {
+    let wants_base64 = is_byte_array && wanted == OutputFormat::Json;
+    let text::Decoded { text, charset } = match text::decode_untyped(body, options.code_page) {
         Ok(decoded) => decoded,
         Err(why) if xml::is_xml(body) || (!is_byte_array && text::starts_like_text(body)) => return Err(why),
+        Err(no_code_page @ BodyDecodeError::Unsupported(_)) if !wants_base64 => return Err(no_code_page),
         Err(_) => return Ok(None),
     };
     if xml::is_xml(text.as_bytes()) {
         return Ok(Some(match xml::read(&text, body.len(), wanted, options)? {
             xml::ConvertedXml::Text(text) => (DecodedBody::new(text.into_bytes(), TEXT, BodyFormat::Xml), None),
-            xml::ConvertedXml::Xml(xml) => (DecodedBody::new(xml.into_bytes(), XML, BodyFormat::Xml), Some(encoding)),
+            xml::ConvertedXml::Xml(xml) => (DecodedBody::new(xml.into_bytes(), XML, BodyFormat::Xml), Some(charset)),
             xml::ConvertedXml::Json(json) => (DecodedBody::new(json, JSON, BodyFormat::Xml), None),
         }));
     }
-    let wants_base64 = is_byte_array && wanted == OutputFormat::Json;
     let only_zeros = text.is_empty() && !text::starts_like_text(body);
     let content_type = if text::is_json(&text) {
         JSON
     } else if wants_base64 || only_zeros || !text::is_plain(&text) {
         return Ok(None);
+    } else if wanted == OutputFormat::Json && text::is_json_value(&text) {
+        JSON
     } else {
         TEXT
     };
@@ -89,5 +91,5 @@ fn read_text<'a>(
         Cow::Borrowed(text) => text.as_bytes().into(),
         Cow::Owned(text) => text.into_bytes().into(),
     };
-    Ok(Some((DecodedBody { body, content_type, form }, form.map(|_| encoding))))
+    Ok(Some((DecodedBody { body, content_type, form }, form.map(|_| charset))))
 }

@@ -70,7 +70,7 @@ impl ReplyAddresses {
 
 /// Returns the lookup key for a name. MSMQ compares names case-insensitively.
 fn identity(name: &FormatName) -> String {
-    name.to_string().to_lowercase()
+    crate::config::queue_name::folded(name)
 }
 
 /// Maps a broker address to the local MSMQ queue that is forwarded to it. Covers only routes with a fixed routing key.

@@ -25,12 +25,6 @@ pub(crate) struct ReturnEntry {
     pub(crate) sharing: Arc<SharingState>,
     /// Whether `signature_at_risk` has been logged for this configuration.
     pub(crate) has_risked_signature: AtomicBool,
-    /// The same for `body_not_restored`.
-    pub(crate) has_sent_converted_body: AtomicBool,
-    /// The same for `charset_undeclared`.
-    pub(crate) has_sent_undeclared_utf8: AtomicBool,
-    /// The same for `text_not_ascii`.
-    pub(crate) has_sent_8_bit_text: AtomicBool,
     /// Whether the management API has shown that the queue has no delivery limit.
     pub(crate) has_unlimited_returns: AtomicBool,
     /// Whether the route holds deliveries that are near a usual delivery limit.
@@ -51,9 +45,6 @@ impl ReturnEntry {
             counters,
             sharing,
             has_risked_signature: false.into(),
-            has_sent_converted_body: false.into(),
-            has_sent_undeclared_utf8: false.into(),
-            has_sent_8_bit_text: false.into(),
             has_unlimited_returns: false.into(),
             is_near_delivery_limit: false.into(),
             has_reached_delivery_limit: false.into(),

@@ -9,6 +9,7 @@ use super::registered::{DirectoryRefresh, QueueIdRecords};
 use super::{RouteEntry, RouteServices};
 use crate::bridge::services::queue_names::JOURNAL;
 use crate::bridge::services::reader_lock::ReaderLocks;
+use crate::config::queue_name::folded;
 use crate::config::{self, Options};
 use crate::directory::PathName;
 use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol, QueuePath};
@@ -20,6 +21,8 @@ pub struct RouteTable {
     entries: Vec<Arc<RouteEntry>>,
     by_name: HashMap<String, usize>,
     by_path: HashMap<String, usize>,
+    /// The keys of `by_path`, by their [`folded`] form.
+    stored_paths: HashMap<String, String>,
     /// The pulling routes by path. They are in no index that a sender's name is looked up in.
     pulling: HashMap<String, usize>,
     /// By [`RouteEntry::prefix`] and number.
@@ -164,6 +167,7 @@ impl RouteTable {
             });
         }
         self.by_path.insert(entry.path(), index);
+        self.stored_paths.insert(folded(&entry.path()), entry.path());
         self.by_private_id.insert(number, index);
         self.by_guid.insert(entry.guid, index);
         if entry.config.to.routing_key.is_reply_to() {
@@ -203,7 +207,7 @@ impl RouteTable {
 
     /// Returns the route of a local queue path, ignoring case.
     pub fn by_path(&self, path: &QueuePath) -> Option<&Arc<RouteEntry>> {
-        self.entries.get(*self.by_path.get(&path.to_string().to_lowercase())?)
+        self.entries.get(*self.by_path.get(&self.stored_path(&path.to_string()))?)
     }
 
     /// Returns the route of `PRIVATE=own\id`. Configured and store-assigned numbers take precedence over those from a
@@ -224,7 +228,17 @@ impl RouteTable {
     /// Returns the store's name for the queue of a direct name, assuming that it is addressed to this bridge.
     pub(in crate::bridge) fn path_of(&self, name: &DirectName) -> String {
         let prefix = self.foreign.of_direct(name).map_or("", |computer| &computer.prefix);
-        format!("{prefix}{}", name.queue).to_lowercase()
+        self.stored_path(&format!("{prefix}{}", name.queue))
+    }
+
+    /// Returns the store's name for any spelling of a path.
+    pub(in crate::bridge) fn stored_path(&self, path: &str) -> String {
+        let lower = path.to_lowercase();
+        if lower.is_ascii() || self.by_path.contains_key(&lower) {
+            return lower;
+        }
+        let (whole, suffix) = lower.split_at(lower.find(';').unwrap_or(lower.len()));
+        self.stored_paths.get(&folded(&whole)).map_or(whole, String::as_str).to_owned() + suffix
     }
 
     /// Returns the route that a sender reaches by a direct name, assuming that it is addressed to this bridge.
@@ -262,7 +276,8 @@ impl RouteTable {
 
     /// Returns the route of a queue name in the store. For a name from a sender, use [`Self::by_direct`].
     pub(in crate::bridge) fn of_path(&self, path: &str) -> Option<&Arc<RouteEntry>> {
-        self.entries.get(*self.by_path.get(path).or_else(|| self.pulling.get(path))?)
+        let exact = self.by_path.get(path).or_else(|| self.pulling.get(path));
+        self.entries.get(*exact.or_else(|| self.by_path.get(self.stored_paths.get(&folded(&path))?))?)
     }
 
     /// Returns the reason if it cannot be determined yet whether `PUBLIC=guid` is a local queue.

@@ -8,14 +8,14 @@ use super::ids::{is_signed, message_id};
 use super::signed_headers::text;
 use super::{ReplyQueueLookup, Unsendable};
 use crate::bridge::routes::replies::OwnQueues;
-use crate::config::queue_name::check_destination;
+use crate::config::queue_name::{check_destination, is_same_name};
 use crate::config::reply_to::{find_target, queue_name};
 use crate::config::{Destination, Protection, ReturnRoute, check_sendable, wcf_address};
 use crate::mqqb::wire::{FormatName, FormatNameError};
 
 const RESPONSE_QUEUE: &str = "msmq-response-queue";
 const ADMIN_QUEUE: &str = "msmq-admin-queue";
-const SOURCE_MACHINE: &str = "msmq-source-machine";
+pub(super) const SOURCE_MACHINE: &str = "msmq-source-machine";
 /// The `reply-to` that the bridge published with the response queue; empty if there was none.
 pub(super) const RESPONSE_ADDRESS: &str = "msmq-response-address";
 
@@ -41,6 +41,12 @@ pub(super) fn destination(incoming: &IncomingMessage, route: &ReturnRoute) -> Re
         }
     }
     Err(Unsendable::NoDestination(why))
+}
+
+/// Returns whether a delivery goes to the response queue in its header, as a reply with copied headers does.
+pub(super) fn is_reply(incoming: &IncomingMessage, route: &ReturnRoute) -> bool {
+    let response = text(&incoming.headers, RESPONSE_QUEUE).and_then(|name| format_name(name).ok());
+    response.is_some_and(|response| destination(incoming, route).is_ok_and(|queue| is_same_name(&queue, &response)))
 }
 
 /// Refuses a delivery that names a list of response or administration queues. A packet's field holds one queue, so
@@ -109,7 +115,8 @@ pub(in crate::bridge) fn without_copied_response_queue(
         own_queues.is_source(reply_to) || id.is_some_and(|id| id.source.to_text().eq_ignore_ascii_case(source))
     };
     let is_from_bridge = text(headers, RESPONSE_ADDRESS).map_or_else(is_forwarded, is_named);
-    let is_reply = is_named(&route.from.queue) || format_name(copied).is_ok_and(|queue| queue == *destination);
+    let is_reply =
+        is_named(&route.from.queue) || format_name(copied).is_ok_and(|queue| is_same_name(&queue, destination));
     // A framework has its own reply address, and a signature covers the response queue.
     let is_fixed = route.to.pack.is_some() || route.protection == Protection::Transparent && is_signed(incoming);
     if is_from_bridge || is_reply || is_fixed || is_named(copied) {
@@ -152,7 +159,7 @@ impl<'a> ReplyAddress<'a> {
         let in_reply_to = reply_to.and_then(|name| format_name(name).ok());
         let in_broker = reply_to.filter(|_| in_reply_to.is_none());
         match (header.and_then(|name| format_name(name).ok()).or(in_reply_to), in_broker) {
-            (Some(queue), _) if queue == *destination => None,
+            (Some(queue), _) if is_same_name(&queue, destination) => None,
             (Some(_), _) if header.is_some() && incoming.headers.get(SOURCE_MACHINE).is_some() => Some(Self::Forwarded),
             (Some(_), _) => Some(Self::Msmq(in_broker)),
             (None, Some(address)) => Some(Self::Broker(address)),

@@ -4,22 +4,21 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use msmq_bodies::{
-    BodyDecodeError, BodyEncodeError, BodyFormat, DecodedBody, OriginalText, OutputFormat, SchemaMismatch,
+    BodyDecodeError, BodyEncodeError, BodyFormat, DecodedBody, OriginalText, OutputFormat, SchemaBody, SchemaMismatch,
 };
 
 use crate::bridge::services::cpu_pool::CpuPool;
-use crate::config::BodyReading;
+use crate::config::{BodyConversion, BodyPolicy, BodyReading};
 use crate::mqqb::wire::MAX_PACKET_SIZE;
 
-const JSON: &str = "application/json";
+pub(super) const JSON: &str = "application/json";
 
 /// Up to this size a conversion takes about as long as handing it to another thread.
 const INLINE_BYTES: usize = 8 * 1024;
 
-/// What to do about text that the reader may not get through the code page of body type 30.
-pub(super) const CODE_PAGE_REMEDY: &str = "if the reader uses COM or ActiveXMessageFormatter, set to.body = \
-    \"activex-string\", without to.body_type and to.code_page; if it decodes the bytes itself, set to.code_page to its \
-    encoding, such as \"windows-1252\" or \"utf-8\"";
+const CODE_PAGE_REMEDY: &str = "if the reader uses COM or ActiveXMessageFormatter, set to.body = \"activex-string\", \
+    without to.body_type and to.code_page; if it decodes the bytes itself, set to.code_page to its encoding, such as \
+    \"windows-1252\" or \"utf-8\"";
 
 /// Why a body could not be converted.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +36,17 @@ pub(in crate::bridge) enum ConversionError {
     Empty(String),
     #[error("{0}; {CODE_PAGE_REMEDY}")]
     CodePage(BodyEncodeError),
+    #[error("it is plain text, and not JSON")]
+    NotJson,
+    #[error(
+        "a route from MSMQ has converted it, and this route does not convert it back; set to.body to the format of the \
+         reader, or send the original from the converting route's journal with mqbridge queue move"
+    )]
+    NotRestored,
+    #[error("it is an AMQP 1.0 value such as a map, which no formatter reads; publish a string or a data section")]
+    AmqpValue,
+    #[error("it reads as UTF-8, but has the content type of a request in UTF-16; publish it with its own content type")]
+    AmbiguousText,
     #[error("the conversion was aborted")]
     Aborted,
 }
@@ -47,11 +57,12 @@ impl ConversionError {
         use BodyDecodeError::{Excessive, Malformed, Unsupported};
         let general = match self {
             _ if !is_secret => None,
-            Self::TooLarge(_) | Self::Empty(_) | Self::Aborted => None,
             Self::Schema(mismatch) => return mismatch.redacted().to_owned(),
-            Self::CodePage(_) => return format!("it has a character that the code page lacks; {CODE_PAGE_REMEDY}"),
-            Self::Encode(error) => {
-                error.may_quote_body().then_some("it has a name or a value that the format does not allow")
+            Self::CodePage(error) if error.may_quote_body() => {
+                return format!("it has a character that the code page lacks; {CODE_PAGE_REMEDY}");
+            }
+            Self::Encode(error) if error.may_quote_body() => {
+                Some("it has a name or a value that the format does not allow")
             }
             Self::Decode(Malformed(Cow::Borrowed(_)) | Excessive(Cow::Borrowed(_)) | Unsupported(Cow::Borrowed(_))) => {
                 None
@@ -59,6 +70,8 @@ impl ConversionError {
             Self::Decode(Malformed(_)) => Some("it is malformed"),
             Self::Decode(Excessive(_)) => Some("it exceeds a limit"),
             Self::Decode(_) => Some("its format is not supported"),
+            // The others have no part of the body.
+            _ => None,
         };
         general.map_or_else(|| self.to_string(), |general| format!("{general} (the details would quote the body)"))
     }
@@ -119,7 +132,7 @@ impl ConversionResult {
     pub(in crate::bridge) fn of(
         body: &[u8],
         body_type: u32,
-        wanted: OutputFormat,
+        wanted: BodyConversion<OutputFormat>,
         reading: &BodyReading,
         is_secret: bool,
     ) -> Self {
@@ -130,15 +143,23 @@ impl ConversionResult {
     fn convert(
         body: &[u8],
         body_type: u32,
-        wanted: OutputFormat,
+        wanted: BodyConversion<OutputFormat>,
         reading: &BodyReading,
     ) -> Result<Self, ConversionError> {
-        if let Some(schema) = &reading.schema {
-            let converted = schema.to_json(body, body_type, reading.options.code_page)?;
-            let source = BodySource { soap_action: converted.soap_action, text: None, class: Some(converted.class) };
-            return Ok(Self::Done { body: converted.body.into(), content_type: JSON, form: converted.form, source });
+        let read = |form| msmq_bodies::read_with(body, body_type, form, &reading.options);
+        let message = match reading.schema.as_ref().map(|it| it.to_json(body, body_type, reading.options.code_page)) {
+            Some(Ok(SchemaBody { body, class, form, soap_action, .. })) => {
+                let source = BodySource { soap_action, text: None, class: Some(class) };
+                return Ok(Self::Done { body: body.into(), content_type: JSON, form, source });
+            }
+            Some(Err(why)) => read(OutputFormat::Text).ok().filter(|it| it.decoded.content_type == JSON).ok_or(why)?,
+            None => read(wanted.form)?,
+        };
+        // Under the other policy, plain text is of more use decoded.
+        let needs_json = wanted.form == OutputFormat::Json && wanted.policy == BodyPolicy::SetAside;
+        if needs_json && message.decoded.content_type != JSON && !body.is_empty() {
+            return Err(ConversionError::NotJson);
         }
-        let message = msmq_bodies::read_with(body, body_type, wanted, &reading.options)?;
         let source = BodySource { soap_action: message.soap_action, text: message.original, class: None };
         Ok(match message.decoded {
             DecodedBody { body, content_type, form: Some(form) } => {
@@ -152,7 +173,7 @@ impl ConversionResult {
     pub(in crate::bridge) async fn run(
         body: Bytes,
         body_type: u32,
-        wanted: OutputFormat,
+        wanted: BodyConversion<OutputFormat>,
         reading: BodyReading,
         is_secret: bool,
         cpu_pool: &CpuPool,
@@ -183,14 +204,8 @@ mod tests {
     async fn only_large_bodies_wait_for_the_cpu_pool() {
         let cpu_pool = CpuPool::new(1);
         let convert = |size| {
-            ConversionResult::run(
-                vec![b'a'; size].into(),
-                30,
-                OutputFormat::Json,
-                BodyReading::default(),
-                false,
-                &cpu_pool,
-            )
+            let wanted = BodyConversion { form: OutputFormat::Json, policy: BodyPolicy::SetAside };
+            ConversionResult::run(vec![b'a'; size].into(), 30, wanted, BodyReading::default(), false, &cpu_pool)
         };
         let busy = cpu_pool.stop().await;
         assert!(convert(INLINE_BYTES).now_or_never().is_some());

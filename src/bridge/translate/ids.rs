@@ -1,5 +1,6 @@
 //! Translates message IDs and correlation IDs.
 
+use connector_api::amqp10::UUID_PREFIX;
 use connector_api::{IncomingMessage, Message, Value};
 
 use super::signed_headers::text;
@@ -16,13 +17,17 @@ pub(super) fn use_guid(message: &UserMessage, amqp: &mut Message) {
     amqp.headers.set(MESSAGE_ID, Value::Text(native));
 }
 
-/// Applies `to.correlation_id = "msmq-id"`.
-pub(super) fn correlate_by_own_id(message: &UserMessage, amqp: &mut Message) {
-    // A signature also covers a correlation ID of zeros.
-    if amqp.correlation_id.replace(message.id().to_text()).is_some() || message.is_signed() {
-        let native = MessageId::from_wire(message.properties.correlation_id);
-        amqp.headers.set(CORRELATION_ID, Value::Text(native.to_text()));
-    }
+/// Publishes a message's own ID as its correlation ID, which services copy into their reply. The header has the MSMQ
+/// value, even if that is zero, for the message's way back.
+pub(super) fn correlate_by(own_id: String, message: &UserMessage, amqp: &mut Message) {
+    amqp.correlation_id = Some(own_id);
+    amqp.headers.set(CORRELATION_ID, Value::Text(MessageId::from_wire(message.properties.correlation_id).to_text()));
+}
+
+/// Returns whether a delivery is a message from MSMQ whose correlation ID is its own ID.
+pub(in crate::bridge) fn is_correlated_by_own_id(incoming: &IncomingMessage) -> bool {
+    let (Some(own), Some(property)) = (message_id(incoming), incoming.correlation_id.as_deref()) else { return false };
+    incoming.correlation_id == incoming.message_id || correlation(property) == own.to_wire()
 }
 
 /// Returns the ID of a delivery that came from MSMQ. It is reused, so that the receiver can detect duplicates.
@@ -47,8 +52,8 @@ pub(in crate::bridge) fn is_signed(incoming: &IncomingMessage) -> bool {
 pub(super) fn correlation_id(incoming: &IncomingMessage, is_reply: bool) -> [u8; MessageId::SIZE] {
     let property = incoming.correlation_id.as_deref().map_or(NONE, correlation);
     let Some(header) = text(&incoming.headers, CORRELATION_ID).map(correlation) else { return property };
-    let is_own_id = || !is_reply && message_id(incoming).is_some_and(|id| id.to_wire() == property);
-    // A signature covers the MSMQ value, and a forwarded message must get back what `correlate_by_own_id` has replaced.
+    let is_own_id = || !is_reply && is_correlated_by_own_id(incoming);
+    // A signature covers the MSMQ value, and a forwarded message must get back what `correlate_by` has replaced.
     if property == NONE || is_signed(incoming) || is_own_id() { header } else { property }
 }
 
@@ -56,7 +61,7 @@ const NONE: [u8; MessageId::SIZE] = [0; MessageId::SIZE];
 
 /// Converts an MSMQ ID or a bare GUID to the 20 bytes of a correlation ID; all zeros for any other text.
 pub(super) fn correlation(text: &str) -> [u8; MessageId::SIZE] {
-    let text = without_jms_prefix(text);
+    let text = without_jms_prefix(text.strip_prefix(UUID_PREFIX).unwrap_or(text));
     let bare = |text: &str| text.trim().parse().ok().map(|source| MessageId { source, ordinal: 0 });
     // Applications may use any 20 bytes, also with a null GUID.
     text.parse().ok().or_else(|| bare(text)).map_or(NONE, MessageId::to_wire)

@@ -20,7 +20,7 @@ mod windows_body;
 pub(super) use self::addressing::{ReplyAddress, without_copied_response_queue};
 pub(super) use self::body_type::BODY_UNREAD;
 pub(super) use self::conversion::ConversionResult;
-pub(super) use self::ids::is_signed;
+pub(super) use self::ids::{is_correlated_by_own_id, is_signed};
 pub(super) use self::journal_copy::{JournalCopy, resent};
 pub(super) use self::pulled::{add_pulled_headers, pulled_from};
 pub(super) use self::reply::address_reply;

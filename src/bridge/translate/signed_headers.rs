@@ -11,6 +11,7 @@ use connector_api::{Headers, Value};
 use super::Untranslatable;
 use super::to_msmq::header_values::is_lost;
 use crate::config::ExtensionPolicy;
+use crate::config::queue_name::{folded, is_same_name};
 use crate::mqqb::wire::{
     DeliveryMode, FormatName, Frame, Guid, MessageClass, MessageProperties, QueueField, SecurityItem, UserHeader,
     UserMessage, WideText,
@@ -115,7 +116,7 @@ impl SignedHeaders {
         if let Some(original) = self.original
             && let (Some(FormatName::Direct(signed)), FormatName::Direct(configured)) =
                 (original.destination(), destination)
-            && signed.queue.to_string().eq_ignore_ascii_case(&configured.queue.to_string())
+            && folded(&signed.queue) == folded(&configured.queue)
         {
             message.user.destination = original.user.destination;
         }
@@ -124,7 +125,7 @@ impl SignedHeaders {
     /// Restores the fields that have no readable header, and the signed encoding of the queue names.
     pub(super) fn restore(self, headers: &Headers, destination: &FormatName, message: &mut UserMessage) {
         let Some(original) = self.original else { return };
-        if original.destination().is_some_and(|name| is_same(&name.to_string(), destination)) {
+        if original.destination().is_some_and(|name| is_same_name(&name, destination)) {
             message.user.destination = original.user.destination.clone();
         }
         let is_unchanged =
@@ -183,7 +184,7 @@ pub(in crate::bridge) fn why_invalidated(headers: &Headers, message: &UserMessag
     // Only a message to a list of queues gets a 3.0 signature.
     let assumed = version.unwrap_or(if message.multi_queue.is_some() { V3 } else { V2 });
     let source = text(headers, "msmq-source-machine").and_then(|source| source.parse::<Guid>().ok());
-    let is_redirected = |signed| !message.destination().is_some_and(|name| is_same(signed, &name));
+    let is_redirected = |signed: &str| message.destination().is_none_or(|name| folded(&name) != folded(&signed));
     let settings = |it: &UserMessage| (it.is_recoverable(), it.user.flags & JOURNAL_FLAGS, it.properties.body_type);
     let reason = match assumed {
         V1 => return None,
@@ -216,11 +217,6 @@ fn version(headers: &Headers) -> Option<SignatureVersion> {
     [SignatureVersion::V1, SignatureVersion::V2, SignatureVersion::V3]
         .into_iter()
         .find(|known| known.to_string() == text)
-}
-
-/// Compares format names case-insensitively, as MSMQ does.
-fn is_same(text: &str, name: &FormatName) -> bool {
-    text.to_lowercase() == name.to_string().to_lowercase()
 }
 
 /// Returns a text header. Binary values count too, because RabbitMQ converts long AMQP 0-9-1 strings, and those with a

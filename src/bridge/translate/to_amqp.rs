@@ -3,7 +3,7 @@ use std::time::Duration;
 use connector_api::{Address, Body, GROUP_ID, Headers, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
 
 use super::addressing::RESPONSE_ADDRESS;
-use super::body_type::body_headers;
+use super::body_type::{body_headers, content_type};
 use super::frameworks::{self, BodyState};
 use super::{ConversionResult, deadline, ids, signed_headers};
 use crate::bridge::encryption::reencryptor::Resealed;
@@ -11,7 +11,7 @@ use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::destination_cache::DestinationCache;
 use crate::config::queue_name::short_name;
-use crate::config::{AmqpProperties, BODY_CLASS, Expiry, ExtensionPolicy, Placeholder, fill};
+use crate::config::{AmqpProperties, BODY_CLASS, Correlation, Expiry, ExtensionPolicy, Placeholder, fill};
 use crate::mqqb::wire::{BaseHeader, MessageId, SecurityHeader, SenderId, TransactionHeader, UserMessage, WideText};
 use crate::security::{BadSignature, CarriedSignature, ClearBody, Provider};
 
@@ -103,7 +103,7 @@ pub fn to_amqp(
     let conversion = match (&found.contents, route.config.to.body) {
         (ForwardedBody::Clear(clear), Some(body)) => {
             let body_type = message.properties.body_type;
-            ConversionResult::of(clear.plaintext(), body_type, body.form, route.body_reading(), message.is_encrypted())
+            ConversionResult::of(clear.plaintext(), body_type, body, route.body_reading(), message.is_encrypted())
         }
         _ => ConversionResult::AsIs,
     };
@@ -191,7 +191,7 @@ pub(in crate::bridge) fn forwarded(
         headers.set("msmq-transaction", Value::Table(transaction(header)));
     }
     headers.set("msmq-redelivered", Value::Bool(redelivered));
-    let mut content_type = content_type(route, properties.body_type, conversion);
+    let is_jwe = matches!(found.contents, ForwardedBody::Resealed(Resealed::Jwe(_)));
     let unpacking = route.config.to.unpack.map(|how| (how, body_state(message, route, &found.contents, conversion)));
     let body = match found.contents {
         ForwardedBody::AsItCame => transparent_body(message, route, &mut headers)?,
@@ -200,10 +200,12 @@ pub(in crate::bridge) fn forwarded(
         ForwardedBody::Resealed(Resealed::Msmq { message, provider }) => {
             resealed_body(&message, route, provider, &mut headers)?
         }
-        ForwardedBody::Resealed(Resealed::Jwe(jwe)) => {
-            content_type = JOSE;
-            Body::Clear(jwe.as_str().as_bytes().to_vec().into())
-        }
+        ForwardedBody::Resealed(Resealed::Jwe(jwe)) => Body::Clear(jwe.as_str().as_bytes().to_vec().into()),
+    };
+    let (content_type, content_encoding) = match &body {
+        Body::Clear(_) if is_jwe => (JOSE.to_owned(), None),
+        Body::Clear(plaintext) => content_type(route, properties.body_type, Some(plaintext), conversion),
+        Body::Sealed { .. } => content_type(route, properties.body_type, None, conversion),
     };
     let mut amqp = Message {
         address: Address { exchange: route.config.to.exchange.clone(), routing_key },
@@ -214,7 +216,8 @@ pub(in crate::bridge) fn forwarded(
         priority: message.base.priority(),
         durable: message.is_recoverable(),
         expiration,
-        content_type: content_type.to_owned(),
+        content_type,
+        content_encoding,
         headers,
         body,
     };
@@ -223,14 +226,14 @@ pub(in crate::bridge) fn forwarded(
     if let Some(why) = overlong.filter(|_| !may_omit_extension(route, is_unpacked)) {
         return Err(why);
     }
-    apply_settings(&values, &mut amqp);
+    apply_settings(&values, is_unpacked, &mut amqp);
     Ok(amqp)
 }
 
-/// Applies [`AmqpProperties`] and `to.priority`.
-fn apply_settings(values: &PlaceholderValues<'_>, amqp: &mut Message) {
+/// Applies [`AmqpProperties`] and `to.priority`. `is_unpacked` says that the message has a framework's headers.
+fn apply_settings(values: &PlaceholderValues<'_>, is_unpacked: bool, amqp: &mut Message) {
     let PlaceholderValues { message, route, class, .. } = *values;
-    let AmqpProperties { headers, kind, has_guid_ids, correlates_by_id } = route.amqp_properties();
+    let AmqpProperties { headers, kind, has_guid_ids, correlation } = route.amqp_properties();
     for (name, value) in headers {
         amqp.headers.set(name.clone(), Value::Text(values.fill(value)));
     }
@@ -239,11 +242,18 @@ fn apply_settings(values: &PlaceholderValues<'_>, amqp: &mut Message) {
     if !kind.is_empty() {
         amqp.headers.set(MESSAGE_TYPE, Value::Text(kind));
     }
-    if *correlates_by_id {
-        ids::correlate_by_own_id(message, amqp);
-    }
     if *has_guid_ids {
         ids::use_guid(message, amqp);
+    }
+    // A framework correlates by its own headers, which this property would replace.
+    let is_request =
+        || message.response_queue().is_some() && !is_unpacked && !route.config.to.routing_key.is_reply_to();
+    match correlation {
+        Some(Correlation::MsmqId) => ids::correlate_by(message.id().to_text(), message, amqp),
+        None if amqp.correlation_id.is_none() && is_request() => {
+            ids::correlate_by(amqp.message_id.clone(), message, amqp);
+        }
+        _ => {}
     }
     let Some(rule) = route.priority() else { return };
     amqp.headers.set(PRIORITY, Value::Int(amqp.priority.into()));
@@ -453,26 +463,6 @@ fn resealed_body(
 /// Formats the correlation ID. All zeros means that there is none.
 fn correlation_id(bytes: [u8; MessageId::SIZE]) -> Option<String> {
     (bytes != [0; MessageId::SIZE]).then(|| MessageId::from_wire(bytes).to_text())
-}
-
-/// Returns the configured content type, or else derives one from the conversion or the body type without guessing.
-fn content_type<'a>(route: &'a RouteEntry, body_type: u32, conversion: &ConversionResult) -> &'a str {
-    const LPSTR: u32 = 30;
-    const BSTR: u32 = 8;
-    const LPWSTR: u32 = 31;
-    match (conversion, &route.config.to.content_type) {
-        // A configured content type does not apply to a body that failed to convert.
-        (ConversionResult::Unread { .. }, _) | (ConversionResult::AsIs, None) => {}
-        (_, Some(configured)) => return configured,
-        (ConversionResult::Done { content_type, .. } | ConversionResult::Needless { content_type }, None) => {
-            return content_type;
-        }
-    }
-    match body_type {
-        BSTR | LPWSTR => "text/plain; charset=utf-16le",
-        LPSTR => "text/plain",
-        _ => "application/octet-stream",
-    }
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use super::windows_body::FOUND_CLASS;
 use crate::bridge::routes::replies::endpoints::Endpoints;
 use crate::bridge::routes::replies::{OwnQueues, QueuesOfConnector};
 use crate::bridge::routes::return_entry::ReturnEntry;
+use crate::config::queue_name::is_same_name;
 use crate::config::{AckWanted, BODY_CLASS, Delivery, Destination, Protection, ReturnRoute, fill};
 use crate::mqqb::wire::{
     AckRequest, BaseHeader, DeliveryMode, FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId,
@@ -222,7 +223,7 @@ fn translate(
     // intended.
     let may_be_destination = signed.is_some() && route.to.queue != Destination::ReplyTo;
     let response = response_queue(incoming, world.leads_to);
-    let is_reply = response.as_ref() == Some(&destination);
+    let is_reply = response.as_ref().is_some_and(|queue| is_same_name(queue, &destination));
     if let Some(queue) = response.filter(|_| may_be_destination || !is_reply) {
         message.user.response = QueueField::naming(&queue, machine).unwrap_or_default();
     }
@@ -248,9 +249,10 @@ fn translate(
         Some(label) => Some(label),
         None => label(headers)?,
     };
+    let is_protected = signed.is_some() || headers.get("msmq-dest-symm-key").is_some();
     let body_type = match route.to.body_type {
         Some(configured) => configured,
-        None => integer(headers, "msmq-body-type")?.unwrap_or_else(|| body_type(incoming.content_type.as_deref())),
+        None => integer(headers, "msmq-body-type")?.unwrap_or_else(|| body_type(incoming, is_protected)),
     };
     properties.set_body(incoming.body.clone(), body_type);
     if route.protection == Protection::Transparent {

@@ -24,7 +24,7 @@ impl BodyReading {
         to: &Section<'_>,
         mode: SecurityMode,
     ) -> (Option<BodyConversion<OutputFormat>>, Self) {
-        let BodyConversion { form, policy } = read(to, &FORMS, mode, false);
+        let BodyConversion { form, policy } = read(to, &FORMS, mode);
         let mut options = ReadOptions::default();
         let shape = to.choice("shape", &[("literal", JsonShape::Literal), ("stable", JsonShape::Stable)]);
         options.shape = shape.map_or_default(|shape| shape.value);
@@ -32,7 +32,6 @@ impl BodyReading {
         let is_json = form == Some(OutputFormat::Json);
         require_form(to, "shape", is_json || options.shape == JsonShape::Literal, "\"json\"");
         require_form(to, "lists", is_json || options.lists.is_empty(), "\"json\"");
-        require_form(to, "code_page", form.is_some(), "\"text\" or \"json\"");
         let schema = schema::read(to, is_json, "\"json\"", &["shape", "lists"]);
         (form.map(|form| BodyConversion { form, policy }), Self { options: Arc::new(options), schema })
     }

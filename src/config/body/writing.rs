@@ -31,7 +31,7 @@ const FOR_DATA_CONTRACTS: &str =
     "; only DataContractSerializer reads that XML, so for XmlMessageFormatter export the schema with xsd.exe";
 
 /// The settings for bodies that [`MsmqTarget::body`] cannot hold.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BodyWriting {
     /// `to.body`, if it is not a [`TargetFormat`].
     format: Option<WriteFormat>,
@@ -41,19 +41,13 @@ pub(crate) struct BodyWriting {
     pub(crate) schema: Option<Schema>,
 }
 
-impl Default for BodyWriting {
-    fn default() -> Self {
-        Self { format: None, policy: BodyPolicy::Pass, lists: Lists::default(), code_page: None, schema: None }
-    }
-}
-
 impl BodyWriting {
     /// Reads all keys for bodies. The first result is for [`MsmqTarget::body`].
     pub(in crate::config) fn read(
         to: &Section<'_>,
         mode: SecurityMode,
     ) -> (Option<BodyConversion<TargetFormat>>, Self) {
-        let BodyConversion { form, policy } = read(to, &FORMS, mode, to.has("code_page"));
+        let BodyConversion { form, policy } = read(to, &FORMS, mode);
         let lists = read_lists(to);
         let code_page = read_code_page(to);
         let wcf = read_wcf(&to.section("wcf"), to.has("schema"));
@@ -98,11 +92,6 @@ impl BodyWriting {
         let mut options = WriteOptions::new(format);
         options.lists = self.lists.clone();
         Some(options)
-    }
-
-    /// Returns whether a route with this target has `to.body`.
-    pub(crate) const fn converts(&self, target: &MsmqTarget) -> bool {
-        target.body.is_some() || self.format.is_some()
     }
 
     pub(crate) fn policy(&self, target: &MsmqTarget) -> BodyPolicy {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::super::{CertificateDigest, Machine, PathName, Queue, User, digest};
+use crate::config::queue_name::folded;
 use crate::mqqb::wire::{Guid, Sid};
 
 /// Immutable, indexed contents of a directory file.
@@ -38,7 +39,7 @@ impl Snapshot {
             if let Some(guid) = queue.guid {
                 snapshot.queue_of_guid.entry(guid).or_insert(index);
             }
-            snapshot.queue_of_path.entry(queue.path.identity()).or_insert(index);
+            snapshot.queue_of_path.entry(folded(&queue.path)).or_insert(index);
         }
         snapshot.users = users.into_iter().map(Arc::new).collect();
         snapshot.machines = machines.into_iter().map(Arc::new).collect();
@@ -93,6 +94,6 @@ impl Snapshot {
 
     /// Finds a queue by path name.
     pub fn queue_by_path(&self, path: &PathName) -> Option<&Arc<Queue>> {
-        self.queues.get(*self.queue_of_path.get(&path.identity())?)
+        self.queues.get(*self.queue_of_path.get(&folded(path))?)
     }
 }

@@ -9,6 +9,7 @@ use super::machines::guid_of;
 use super::searching::Wanted;
 use super::{Entry, InvalidAttribute, LdapDirectory, dn, filter, only};
 use crate::config::problem::Escaped;
+use crate::config::queue_name::folded;
 use crate::directory::registration::queue_names;
 use crate::mqqb::wire::{Guid, QueuePath};
 use crate::security::AccessList;
@@ -62,10 +63,10 @@ impl LdapDirectory {
             None => filter::text("cn", name),
         };
         let filter = filter::and(&[filter::class("mSMQQueue"), named]);
-        let wanted = name.to_lowercase();
+        let wanted = folded(name);
         let mut found = Vec::new();
         for entry in self.queues(&manager.dn, Scope::OneLevel, &filter).await? {
-            if queue_name(&entry)?.to_lowercase() == wanted {
+            if folded(&queue_name(&entry)?) == wanted {
                 found.push(entry);
             }
         }

@@ -238,7 +238,7 @@ async fn no_part_of_a_decrypted_body_that_cannot_be_converted_reaches_a_header()
     let sealing =
         BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, key("qm-local-2048").public(), &mut rand::rng());
     sealing.unwrap().seal(&mut sent).unwrap();
-    let route = route("reseal_for = 'win-a'").replace("[to]", "[to]\nbody = 'json'");
+    let route = route("reseal_for = 'win-a'").replace("[to]", "[to]\nbody = 'json'\nbody_policy = 'pass'");
     let setup = KeyedBridge::start(&route, ALL_KEYS).await;
     setup.send(&[sent]).await;
     let reason = format!("{:?}", setup.arrived(1).await[0].headers.get("msmq-body-unread"));

@@ -318,27 +318,3 @@ async fn undeliverable_messages_go_where_the_explanation_predicts() {
     running.wait_for_depth(r"system$;deadletter", 1).await;
     running.bridge.stop().await.unwrap();
 }
-
-#[test]
-fn check_and_explain_warn_of_bodies_that_are_not_converted_back() {
-    const QUEUE: &str = r"DIRECT=OS:win01\private$\orders";
-    for (top, there, back, expected) in [
-        ("", "exchange = ''\nrouting_key = 'out'\nbody = 'json'", "", 1),
-        ("declare = true", "exchange = 'x'\nrouting_key = 'k'\nbody = 'text'", "", 1),
-        ("", "exchange = ''\nrouting_key = 'out'\nbody = 'json'", "body = 'binary-string'", 0),
-        ("", "exchange = ''\nrouting_key = 'other'\nbody = 'json'", "", 0),
-        ("", "exchange = ''\nrouting_key = 'out'", "", 0),
-    ] {
-        let there = format!("{top}\n[from]\nqueue = 'private$\\in'\n[to]\nconnector = 'memory'\n{there}");
-        let routes = [("out", there), ("back", crate::harness::setup::route(QUEUE, "", back))];
-        let setup = Setup::new("", &routes);
-        let is_it = |text: &str| text.starts_with("route out converts bodies and route back does not");
-        let (config, _) = crate::harness::bridge::settings(setup.path());
-        assert_eq!(config.warnings.iter().filter(|warning| is_it(&warning.text)).count(), expected, "{routes:?}");
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_mqbridge"));
-        let output =
-            command.args(["route", "explain", QUEUE, "--json", "--config"]).arg(setup.config()).output().unwrap();
-        let text = String::from_utf8_lossy(&output.stdout);
-        assert_eq!(text.split('"').filter(|part| is_it(part)).count(), expected, "{output:?}");
-    }
-}

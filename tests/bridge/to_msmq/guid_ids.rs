@@ -1,7 +1,7 @@
 //! `to.message_id = "guid"` and `to.correlation_id = "msmq-id"`, and the replies of services that use them.
 
 use connector_api::{IncomingMessage, Message, Value};
-use mqbridge::mqqb::wire::{Guid, MessageId, UserMessage};
+use mqbridge::mqqb::wire::{Guid, MessageId, QueueField, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::thread_log;
 
@@ -113,4 +113,38 @@ async fn a_service_that_copies_the_correlation_id_replies_with_the_id_of_the_req
         let returned = sent("", vec![forwarded(messages[1].clone())]).await.remove(0);
         assert_eq!((returned.id(), returned.properties.correlation_id), (requests[1].id(), [7; MessageId::SIZE]));
     }
+}
+
+#[tokio::test]
+async fn a_request_without_a_correlation_id_has_its_own_id_there_until_it_returns() {
+    thread_log::install();
+    let mut machine = FakeQueueManager::new("win01");
+    machine.switch_on().await;
+    let mut requests = [1, 2, 3].map(|ordinal| request(source(), ordinal));
+    for request in &mut requests[..2] {
+        request.user.response =
+            QueueField::naming(&r"DIRECT=OS:win02\private$\r".parse().unwrap(), Guid::NULL).unwrap();
+    }
+    requests[1].properties.correlation_id = [7; MessageId::SIZE];
+    let others = [Some(MessageId::from_wire([7; MessageId::SIZE]).to_text()), None];
+    for keys in ["", GUID] {
+        let setup = setup(&machine, keys);
+        let messages = published(&setup, &requests).await;
+        assert_eq!(messages[0].correlation_id.as_ref(), Some(&messages[0].message_id));
+        assert_eq!([1, 2].map(|index| messages[index].correlation_id.clone()), others);
+
+        let bare = reply(&messages[0].message_id);
+        let with_headers = IncomingMessage { headers: messages[0].headers.clone(), ..bare.clone() };
+        let (bridge, before) = (setup.start().await, machine.inbox.messages().len());
+        for delivery in [bare, with_headers, forwarded(messages[0].clone())] {
+            setup.system.put("out", delivery);
+        }
+        let arrived = machine.wait_for(before + 3).await;
+        let ids: Vec<_> =
+            arrived[before..].iter().map(|it| MessageId::from_wire(it.properties.correlation_id)).collect();
+        assert_eq!(ids, [requests[0].id(), requests[0].id(), MessageId::default()]);
+        bridge.crash().await;
+    }
+    assert_eq!(thread_log::take_lines("correlation_id_dropped"), [""; 0]);
+    assert_eq!(published(&setup(&machine, "correlation_id = 'keep'"), &requests).await[0].correlation_id, None);
 }

@@ -23,19 +23,19 @@ const SCHEMA: &str = r#"<xs:schema xmlns:xs="http://www.w3.org/2001/XMLSchema">
 
 #[tokio::test]
 async fn a_service_learns_the_class_of_a_body_or_the_member_that_is_wrong() {
-    let keys = "body = 'json'\nschema = 'shop.xsd'\nheaders.MT-MessageType = 'urn:message:Shop:{body_class}'";
+    let keys = "body = 'json'\nbody_policy = 'pass'\nschema = 'shop.xsd'\nheaders.MT-MessageType = 'urn:message:Shop:{body_class}'";
     let route = inward("in", "x", "").replace("routing_key = \"x\"", "routing_key = 'shop.{body_class}'") + keys;
     let setup = Setup::new("", &[("in", route)]);
     setup.write("shop.xsd", SCHEMA);
     let bridge = setup.start().await;
-    let messages = ["<Refund><Id>7</Id></Refund>", "<Order><Id>seven</Id></Order>"].into_iter().zip(1..);
+    let messages = ["<Refund><Id>7</Id></Refund>", "<Order><Id>seven</Id></Order>", r#"{"Id":8}"#].into_iter().zip(1..);
     let messages = messages.map(|(body, ordinal)| {
         let mut message = message(source(), r"OS:bridge01\private$\in", ordinal);
         message.properties.set_body(body.into(), 0);
         message
     });
     send_as(source(), bridge.address, messages).await;
-    let [refund, wrong] = arrived(&setup.system, 2).await.try_into().unwrap();
+    let [refund, wrong, json] = arrived(&setup.system, 3).await.try_into().unwrap();
     let text = |text: &str| Some(Value::Text(text.to_owned()));
     assert_eq!((&refund.body.bytes()[..], &*refund.content_type), (&br#"{"Id":7}"#[..], "application/json"));
     assert_eq!(refund.address.routing_key, "shop.Refund");
@@ -44,6 +44,7 @@ async fn a_service_learns_the_class_of_a_body_or_the_member_that_is_wrong() {
     let reason = "Order.Id is not a whole number from -2147483648 to 2147483647";
     assert_eq!(wrong.headers.get("msmq-body-unread").cloned(), text(reason));
     assert_eq!(wrong.content_type, "application/octet-stream");
+    assert_eq!((&*json.content_type, json.headers.get("msmq-body-unread")), ("application/json", None));
     bridge.crash().await;
 }
 
@@ -51,7 +52,7 @@ async fn a_service_learns_the_class_of_a_body_or_the_member_that_is_wrong() {
 async fn a_publisher_names_the_class_and_the_status_names_a_wrong_member() {
     let mut machine = FakeQueueManager::new("win01");
     machine.switch_on().await;
-    let keys = "body = 'xml'\nschema = 'shop.xsd'\nbody_policy = 'set-aside'\nlabel = '{body_class}'";
+    let keys = "body = 'xml'\nschema = 'shop.xsd'\nlabel = '{body_class}'";
     let setup = Setup::new("", &[("back", setup::route(&machine.queue("q"), "", keys))]);
     setup.write("shop.xsd", SCHEMA);
     setup.know(&[&machine]);
@@ -61,16 +62,19 @@ async fn a_publisher_names_the_class_and_the_status_names_a_wrong_member() {
     let mut raw_masstransit = incoming(r#"{"id":7}"#);
     raw_masstransit.headers.set("MT-MessageType", Value::Text("urn:message:Shop:Refund;urn:message:Shop:Order".into()));
     let masstransit = incoming(r#"{"messageId":"a","messageType":["urn:message:Shop:Refund"],"message":{"id":7}}"#);
-    for delivery in [easynetq(r#"{"Id":7}"#), raw_masstransit, masstransit] {
+    for delivery in [easynetq(r#"{"Id":7}"#), raw_masstransit, masstransit, incoming("<Refund ><Id>7</Id></Refund>")] {
         setup.system.put("out", delivery);
     }
-    for (message, class) in machine.wait_for(3).await.iter().zip(["Order", "Refund", "Refund"]) {
+    for (message, class) in machine.wait_for(4).await.iter().zip(["Order", "Refund", "Refund", "Refund"]) {
         assert_eq!(message.properties.label.as_ref().unwrap().to_text(), class);
         assert!(message.properties.body.ends_with(format!("><Id>7</Id></{class}>").as_bytes()), "{message:?}");
     }
 
-    let refused =
-        [(easynetq(r#"{"Id":null}"#), "Order.Id is null"), (incoming(r#"{"Id":7}"#), "could be Order or Refund")];
+    let refused = [
+        (easynetq(r#"{"Id":null}"#), "Order.Id is null"),
+        (incoming(r#"{"Id":7}"#), "could be Order or Refund"),
+        (incoming("<Invoice/>"), "has a root element that the schema does not name"),
+    ];
     for (delivery, cause) in refused {
         setup.system.put("out", delivery);
         until("it is rejected", || setup.system.refused("out").len() == 1).await;
@@ -79,7 +83,7 @@ async fn a_publisher_names_the_class_and_the_status_names_a_wrong_member() {
         let output = tokio::task::spawn_blocking(move || status.output().unwrap()).await.unwrap();
         assert!(String::from_utf8_lossy(&output.stdout).contains(cause), "{output:?}");
     }
-    assert_eq!(machine.inbox.messages().len(), 3);
+    assert_eq!(machine.inbox.messages().len(), 4);
     bridge.stop().await;
 }
 

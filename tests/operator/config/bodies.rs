@@ -17,7 +17,6 @@ fn a_conversion_that_cannot_happen_is_reported() {
         (BACK, "body = 'json'", "xml-string"),
         (ROUTE, "body = 'json'\n[security]\nmode = 'transparent'", "a transparent route"),
         (BACK, "body = 'xml'\n[security]\nmode = 'transparent'", "a transparent route"),
-        (ROUTE, "body_policy = 'set-aside'", "has no effect"),
     ] {
         let problems = files(route, keys).problems();
         assert!(matches!(&problems[..], [only] if only.contains("to.body") && only.contains(expected)), "{problems:?}");

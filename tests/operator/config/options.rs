@@ -139,12 +139,8 @@ fn the_keys_for_bodies_are_checked_and_shown() {
         (from_msmq("", "body = 'text'\nshape = 'stable'"), "needs to.body = \"json\""),
         (from_msmq("", "lists = ['Lines/Line']"), "needs to.body = \"json\""),
         (from_msmq("", "body = 'json'\nlists = ['Lines.Line/']"), "is not a list"),
-        (from_msmq("", "code_page = 1251"), "needs to.body"),
         (from_msmq("", "body = 'text'\ncode_page = 850"), "OEM code page"),
-        (
-            to_msmq("", "code_page = 'cp1251'\nbody_policy = 'set-aside'"),
-            "windows-1251 (to.code_page); other bodies fail",
-        ),
+        (to_msmq("", "code_page = 'cp1251'"), "windows-1251 (to.code_page); other bodies fail"),
         (to_msmq("", "code_page = 1251\nbody = 'xml'"), "the other forms are Unicode"),
         (to_msmq("", "code_page = 1251\n[security]\nmode = 'transparent'"), "forwards bodies unchanged"),
         (to_msmq("", "code_page = 1251\nbody_type = 'bstr'"), "only body type 30"),

@@ -15,7 +15,7 @@ fn operator(server: &RemoteReadServer) -> Operator {
     let operator = operator.pull("win01", server, "s3cret", &[]);
     let route = format!(
         "[from]\nmachine = 'win01'\nqueue = '{ORDERS}'\n[to]\nconnector = 'rabbit'\nexchange = 'x'\nrouting_key = '{{label}}'\n\
-         body = 'json'\n"
+         body = 'json'\nbody_policy = 'pass'\n"
     );
     operator.0.write("routes/orders.toml", route);
     operator

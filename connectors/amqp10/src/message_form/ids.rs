@@ -1,25 +1,14 @@
 //! Message ids and correlation ids. AMQP 1.0 allows four types, and the connector API has only text.
 
-use std::fmt::Write;
+use connector_api::amqp10::{EncodedValue, UUID_PREFIX, code};
 
 use super::MessageRules;
-use crate::encoded_value::{EncodedValue, code};
 use crate::writer::Writer;
 
 /// The header with the type of an id that is not a string: `uuid`, `ulong` or `binary`. On a received request it
 /// describes the id that the reply must have as its correlation id. On a message to send it describes the correlation
 /// id, and is not sent itself. The bridge leaves `x-opt-…` headers out of the fingerprint of a delivery.
 pub(crate) const ID_TYPE: &str = "x-opt-mqbridge-id-type";
-
-const UUID_PREFIX: &str = "urn:uuid:";
-
-pub(crate) fn to_text(id: EncodedValue<'_>) -> Option<String> {
-    match id.code {
-        code::UUID => Some(format!("{UUID_PREFIX}{}", uuid(id.data))),
-        code::BINARY8 | code::BINARY32 => Some(hex(id.data)),
-        _ => id.text().map(str::to_owned).or_else(|| Some(id.unsigned()?.to_string())),
-    }
-}
 
 /// Returns the value of [`ID_TYPE`] for an id.
 pub(crate) fn type_name(id: EncodedValue<'_>) -> Option<&'static str> {
@@ -30,7 +19,7 @@ pub(crate) fn type_name(id: EncodedValue<'_>) -> Option<&'static str> {
     }
 }
 
-/// Writes the inverse of [`to_text`], or a string if the text is not of that type or the broker rejects the type.
+/// Writes the inverse of [`id_text`](connector_api::amqp10::id_text), or a string if the text is not of that type or the broker rejects the type.
 pub(crate) fn write(out: &mut Writer, text: &str, type_name: Option<&str>, rules: &MessageRules) {
     match type_name.filter(|name| rules.allows_numeric_ids || *name == "binary") {
         Some("uuid") if let Some(bytes) = parse_uuid(text) => out.fixed(code::UUID, &bytes),
@@ -38,17 +27,6 @@ pub(crate) fn write(out: &mut Writer, text: &str, type_name: Option<&str>, rules
         Some("binary") if let Some(bytes) = parse_hex(text) => out.variable(code::BINARY8, &bytes),
         _ => out.text(Some(text)),
     }
-}
-
-pub(crate) fn uuid(bytes: &[u8]) -> String {
-    [0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex(bytes.get(part).unwrap_or_default())).join("-")
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 fn parse_uuid(text: &str) -> Option<[u8; 16]> {

@@ -7,10 +7,10 @@ use std::borrow::Cow;
 
 use base64ct::{Base64, Encoding};
 use connector_api::Value;
+use connector_api::amqp10::EncodedValue;
 
 use super::expiry::LATEST_TIME;
 use super::ids::parse_hex;
-use crate::encoded_value::EncodedValue;
 use crate::writer::{Writer, milliseconds};
 
 const BINARY_HEADERS: [&str; 5] =

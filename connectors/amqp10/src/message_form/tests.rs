@@ -79,6 +79,7 @@ fn messages() -> impl Strategy<Value = Message> {
             durable,
             expiration,
             content_type: content_type.to_owned(),
+            content_encoding: None,
             headers,
             body: Body::Clear(body.into()),
             ..message()

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use connector_api::FaultKind;
+use connector_api::amqp10::{Section, code};
 use fe2o3_amqp::frames::amqp::FrameBody;
 use fe2o3_amqp::types::definitions::{Fields, SenderSettleMode};
 use fe2o3_amqp::types::messaging::{Source, Target};
@@ -10,7 +11,6 @@ use fe2o3_amqp::types::primitives::Value;
 
 use crate::address::Node;
 use crate::connection::Connection;
-use crate::encoded_value::{Section, code};
 use crate::error::BrokerError;
 use crate::link;
 use crate::request::{entry, section};

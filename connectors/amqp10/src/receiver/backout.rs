@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use connector_api::DeliveryError;
+use connector_api::amqp10::{EncodedValue, Section, code};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
 use crate::direction::Direction;
-use crate::encoded_value::{EncodedValue, Section, code};
 use crate::outlet::OutletHandle;
 use crate::sender::Content;
 use crate::writer::Writer;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use bytes::BufMut;
 use connector_api::FaultKind;
+use connector_api::amqp10::{EncodedValue, Section, code};
 use fe2o3_amqp::frames::amqp::FrameBody;
 
 use crate::connection::Connection;
-use crate::encoded_value::{EncodedValue, Section, code};
 use crate::error::{BrokerError, one_line};
 use crate::request::{Request, RequestEvent, RequestLinks, Response, ResponseAddress, entry, section};
 use crate::session::Session;

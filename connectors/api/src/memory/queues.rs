@@ -397,6 +397,7 @@ impl From<&Message> for IncomingMessage {
             is_transient: !message.durable,
             expiration: message.expiration,
             content_type: Some(message.content_type.clone()),
+            content_encoding: message.content_encoding.clone(),
             headers: message.headers.clone(),
             ..Self::new(message.address.clone(), body)
         }

@@ -28,6 +28,16 @@ pub(crate) fn is_binary(body: &[u8]) -> bool {
     body.len() > 17 && body[0] == record::HEADER && body[9..17] == [1, 0, 0, 0, 0, 0, 0, 0]
 }
 
+/// Returns whether the body is a serialized string, as [`write_string`] writes it.
+pub(crate) fn is_string(body: &[u8]) -> bool {
+    /// The header, and the type and id of the string's record.
+    const BEFORE_LENGTH: usize = 17 + 5;
+    let Some([rest @ .., _end]) = body.get(BEFORE_LENGTH..).filter(|_| is_binary(body)) else { return false };
+    // Only the last byte of the length has no high bit.
+    let text = rest.splitn(2, u8::is_ascii).nth(1).and_then(|text| str::from_utf8(text).ok());
+    text.is_some_and(|text| write_string(text).is_ok_and(|written| written == body))
+}
+
 /// Converts the serialized object.
 pub(crate) fn read(body: &[u8], wanted: OutputFormat, shape: JsonShape) -> Result<Vec<u8>, BodyDecodeError> {
     match wanted {

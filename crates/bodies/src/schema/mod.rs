@@ -22,7 +22,7 @@ pub use self::error::{InvalidSchema, SchemaMismatch};
 use self::model::Model;
 use crate::decode_error::BodyDecodeError;
 use crate::xml::Document;
-use crate::{BodyFormat, Charset, CodePage, OutputFormat, WcfOptions, activex, nrbf, text, wcf, xml};
+use crate::{BodyFormat, Charset, CodePage, OutputFormat, WcfOptions, activex, nrbf, text, wcf, writing, xml};
 
 /// The classes that an XML schema describes, as `xsd.exe` writes it for `XmlSerializer`, or `svcutil` for data contracts
 /// and the operations of WCF. Cheap to clone.
@@ -130,19 +130,24 @@ impl Schema {
     }
 
     /// Converts JSON to XML. `type_names` are what the publisher has called the class, in the notation of any .NET
-    /// framework. Without one, the members of the JSON decide.
+    /// framework. Without one, the members of the JSON decide. XML passes if its root element is a class of the schema.
     pub fn to_xml(
         &self,
         body: &[u8],
         charset: Option<Charset>,
         type_names: &[String],
     ) -> Result<SchemaBody, SchemaMismatch> {
-        let json = charset.unwrap_or(Charset::UTF_8).decode(body).map_err(Failure::from)?;
-        Ok(to_xml::convert(&self.0, &json, type_names)?)
+        let text = writing::decode(body, charset).map_err(Failure::from)?;
+        if xml::is_xml(text.as_bytes()) {
+            let class = to_json::class_of(&self.0, &Document::read(&text).map_err(Failure::from)?)?;
+            return Ok(SchemaBody::new(writing::passed_xml(body, &text), class, BodyFormat::Xml));
+        }
+        Ok(to_xml::convert(&self.0, &text, type_names)?)
     }
 
     /// Converts JSON to a call of a WCF service, or an array of calls to a session. `type_names` or the action name the
-    /// operation. Of the `options`, the schema replaces all but the action, the address and `session`.
+    /// operation. Of the `options`, the schema replaces all but the action, the address and `session`. A body that
+    /// already is a call passes.
     pub fn to_wcf(
         &self,
         body: &[u8],
@@ -150,6 +155,10 @@ impl Schema {
         type_names: &[String],
         options: &WcfOptions,
     ) -> Result<SchemaBody, SchemaMismatch> {
+        if wcf::is_frame(body) {
+            let class = to_json::calls::convert(&self.0, body).map_or_default(|call| call.class);
+            return Ok(SchemaBody::new(writing::passed_call(body).map_err(Failure::from)?, &class, BodyFormat::Wcf));
+        }
         let json = charset.unwrap_or(Charset::UTF_8).decode(body).map_err(Failure::from)?;
         Ok(to_xml::calls::convert(&self.0, &json, type_names, options)?)
     }

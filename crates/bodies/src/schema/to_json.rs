@@ -24,10 +24,19 @@ pub(super) fn convert(model: &Model, document: &Document, size: usize) -> Result
     let mut effort = Effort::new();
     let mut converter = Converter::new(model, document, &mut json, &mut effort);
     let tag = converter.open(Document::ROOT)?;
-    let root = model.roots.iter().find(|root| tag.is(&root.element.name));
-    let root = root.ok_or_else(|| unknown_root(model, &tag))?;
+    let root = root_of(model, &tag)?;
     converter.root(&tag, root)?;
     Ok(SchemaBody::new(json.into_text(), &root.class, BodyFormat::Xml))
+}
+
+/// Returns the class that the root element of a document stands for.
+pub(super) fn class_of<'m>(model: &'m Model, document: &Document) -> Result<&'m str, Failure> {
+    let tag = Converter::new(model, document, &mut JsonWriter::new(0), &mut Effort::new()).open(Document::ROOT)?;
+    Ok(&root_of(model, &tag)?.class)
+}
+
+fn root_of<'m>(model: &'m Model, tag: &Tag) -> Result<&'m Root, Failure> {
+    model.roots.iter().find(|root| tag.is(&root.element.name)).ok_or_else(|| unknown_root(model, tag))
 }
 
 /// The two serializers give one class different namespaces and names, so the likely reason is a schema for the other.

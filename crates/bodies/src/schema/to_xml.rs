@@ -438,18 +438,16 @@ impl<'m, 'a> Writer<'m, 'a> {
     /// Handles a member whose `…Specified` is false. `XmlSerializer` would drop its value, and a service easily forgets
     /// to set the flag.
     fn unspecified(&mut self, member: &Member, value: usize) -> Result<(), Failure> {
-        const PROBLEM: &str = "has a value, although it is not marked Specified";
         let model = self.model;
         let Some(simple) = member.type_id().and_then(|type_id| model.simple(type_id)) else { return Ok(()) };
-        let Simple::Enumeration(names) = simple else {
-            return if is_zero(&self.simple(simple, value)?) { Ok(()) } else { Err(Failure::new(PROBLEM)) };
+        let is_unset = match simple {
+            Simple::Enumeration(names) => {
+                self.json.value(value) == Value::Word("0")
+                    || self.simple(simple, value).is_ok_and(|name| names.is_default(&name))
+            }
+            _ => is_zero(&self.simple(simple, value)?),
         };
-        // The schema does not show which name has the number 0, so this may be the value that nobody has set.
-        let is_number_zero = self.json.value(value) == Value::Word("0");
-        if !is_number_zero && !self.simple(simple, value).is_ok_and(|name| names.is_default(&name)) {
-            self.warning.get_or_insert_with(|| format!("{} {PROBLEM}, and is left out", member.name));
-        }
-        Ok(())
+        if is_unset { Ok(()) } else { Err(Failure::new("has a value, although it is not marked Specified")) }
     }
 
     /// Handles a member that is null or missing. Leaving it out must not give the reader another value in its place.

@@ -7,7 +7,21 @@ use encoding_rs::{BIG5, EUC_KR, Encoding, GB18030, ISO_2022_JP, UTF_8};
 use crate::charset;
 
 pub(super) const START_BLOCK: u8 = 0x0b;
-const END_BLOCK: u8 = 0x1c;
+pub(super) const END_BLOCK: u8 = 0x1c;
+
+/// Where a text has its MLLP frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MllpFrame {
+    /// It is encoded with the text.
+    InText,
+    /// It is added to the encoded text.
+    AroundBytes,
+}
+
+impl MllpFrame {
+    pub(crate) const START: &str = "\x0b";
+    pub(crate) const END: &str = "\x1c\r";
+}
 
 /// Returns the range of the content if the body is exactly one MLLP frame. ASCII bytes surround it.
 pub(super) fn framed(body: &[u8]) -> Option<Range<usize>> {

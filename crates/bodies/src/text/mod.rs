@@ -7,16 +7,29 @@ use std::borrow::Cow;
 use encoding_rs::{Encoding, ISO_2022_JP, UTF_8, UTF_16BE, UTF_16LE};
 use serde::de::IgnoredAny;
 
-use crate::decode_error::{BodyDecodeError, malformed};
+pub(crate) use self::hl7::MllpFrame;
+use crate::decode_error::{BodyDecodeError, malformed, unsupported};
 use crate::xml::encoding::{declared_encoding, has_declaration};
-use crate::{CodePage, xml};
+use crate::{Charset, CodePage, xml};
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// A text, and the encoding that its bytes had.
+const NO_CODE_PAGE: &str = "its 8-bit text goes beyond ASCII, and nothing names its encoding; set \
+    to.code_page to that of the sender, such as \"windows-1252\" or \"utf-8\"";
+
+/// A text, and the charset that its bytes had.
 pub(crate) struct Decoded<'a> {
     pub(crate) text: Cow<'a, str>,
-    pub(crate) encoding: &'static Encoding,
+    pub(crate) charset: Charset,
+}
+
+/// What decoding removes from a body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Wrapping {
+    pub(crate) has_byte_order_mark: bool,
+    pub(crate) frame: Option<MllpFrame>,
+    /// The number of zero bytes at the end.
+    pub(crate) nuls: usize,
 }
 
 /// Decodes a body of type 8 or 31.
@@ -30,31 +43,39 @@ pub(crate) fn decode_wide(body: &[u8], code_page: Option<CodePage>) -> Result<De
 
 /// Decodes a body of type 30.
 pub(crate) fn decode_ansi(body: &[u8], code_page: Option<CodePage>) -> Result<Decoded<'_>, BodyDecodeError> {
+    let charset = ansi_charset(body, code_page)?;
+    Ok(Decoded { charset, ..decode(content(body).0, charset.encoding())? })
+}
+
+/// Returns the charset of a body of type 30.
+pub(crate) fn ansi_charset(body: &[u8], code_page: Option<CodePage>) -> Result<Charset, BodyDecodeError> {
     let (body, marked) = content(body);
     if let Some(encoding) = marked {
-        return decode(body, encoding);
+        return Ok(Charset::new(encoding));
     }
-    let code_page = code_page.unwrap_or_default().encoding();
     let declared = match declared_encoding(body) {
         Err(_) if body.is_ascii() => None,
         declared => declared?.or_else(|| hl7::charset(body)),
     };
     // Text in a multi-byte code page is often valid UTF-8 by chance.
-    let is_utf8_distinct = code_page.is_single_byte();
-    let encoding = match (declared, str::from_utf8(body)) {
+    let is_utf8_distinct = code_page.is_none_or(|page| page.charset().encoding().is_single_byte());
+    let own = match (declared, str::from_utf8(body)) {
         // A string keeps its declaration when a program converts it to the code page. UTF-8 that is damaged after a
         // valid start is an error.
         (Some(declared), Err(error))
             if declared == UTF_8 && (!is_utf8_distinct || body[..error.valid_up_to()].is_ascii()) =>
         {
-            code_page
+            None
         }
-        (Some(declared), _) => declared,
         // XML and JSON are UTF-8 by default.
-        (None, Ok(text)) if is_utf8_distinct && !text.is_ascii() && (xml::is_xml(body) || is_json(text)) => UTF_8,
-        (None, _) => code_page,
+        (None, Ok(text)) if is_utf8_distinct && !text.is_ascii() && (xml::is_xml(body) || is_json(text)) => Some(UTF_8),
+        (declared, _) => declared,
     };
-    decode(body, encoding)
+    match own.map(Charset::new).or(code_page.map(CodePage::charset)) {
+        Some(charset) => Ok(charset),
+        None if body.is_ascii() => Ok(Charset::ASCII),
+        None => unsupported(NO_CODE_PAGE),
+    }
 }
 
 /// Decodes a body whose type names no encoding.
@@ -66,12 +87,25 @@ pub(crate) fn decode_untyped(body: &[u8], code_page: Option<CodePage>) -> Result
     if let Some(encoding) = declared_encoding(body)? {
         return decode(body, encoding);
     }
-    match hl7::charset(body).or(code_page.map(CodePage::encoding)) {
+    match hl7::charset(body).or(code_page.map(|page| page.charset().encoding())) {
         // It uses only seven bits, so it would pass as UTF-8.
         Some(encoding) if encoding == ISO_2022_JP => decode(body, encoding),
         Some(encoding) => decode(body, UTF_8).or_else(|_| decode(body, encoding)),
-        None => decode(body, UTF_8),
+        None => {
+            decode(body, UTF_8).or_else(|why| if is_8_bit_text(body) { unsupported(NO_CODE_PAGE) } else { Err(why) })
+        }
     }
+}
+
+/// Returns whether bytes have no control characters other than white space and those of an MLLP frame.
+fn is_8_bit_text(body: &[u8]) -> bool {
+    body.iter().all(|byte| matches!(*byte, b'\t'..=b'\r' | hl7::END_BLOCK | b' '..))
+}
+
+/// Returns whether a body reads as text in UTF-8. Of UTF-16, only a few words in an Asian script can do that: in the
+/// other scripts, every second byte is a control character.
+pub fn is_utf8_text(body: &[u8]) -> bool {
+    is_8_bit_text(body) && str::from_utf8(body).is_ok()
 }
 
 /// Returns whether the first bytes are those of a text, whatever follows.
@@ -82,7 +116,11 @@ pub(crate) fn starts_like_text(body: &[u8]) -> bool {
 
 /// Returns whether the text is a JSON object or array.
 pub(crate) fn is_json(text: &str) -> bool {
-    text.trim_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok()
+    text.trim_start().starts_with(['{', '[']) && is_json_value(text)
+}
+
+pub(crate) fn is_json_value(text: &str) -> bool {
+    serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
 /// Returns whether the text has no control characters other than white space.
@@ -137,14 +175,26 @@ fn decode<'a>(body: &'a [u8], encoding: &'static Encoding) -> Result<Decoded<'a>
         }
         None => malformed(format!("its text is not valid {}", encoding.name())),
     }?;
-    Ok(Decoded { text, encoding })
+    Ok(Decoded { text, charset: Charset::new(encoding) })
 }
 
-/// Returns whether decoding has removed more from a body than a byte order mark: trailing NULs, or a frame.
-pub(crate) fn is_trimmed(body: &[u8], encoding: &'static Encoding) -> bool {
-    let width = if encoding == UTF_16LE || encoding == UTF_16BE { 2 } else { 1 };
-    let unmarked = Encoding::for_bom(body).map_or(body, |(_, length)| &body[length..]);
-    body.ends_with(&[0, 0][..width]) || unmarked.iter().find(|byte| **byte != 0) == Some(&hl7::START_BLOCK)
+/// Returns what decoding from `charset` removes from a body.
+pub(crate) fn wrapping(body: &[u8], charset: Charset) -> Wrapping {
+    let unpadded = without_nuls(body);
+    let around = hl7::framed(unpadded).filter(|_| marked_encoding(body).is_none());
+    let encoded = around.clone().map_or(body, |range| &body[range]);
+    let mark = Encoding::for_bom(encoded).filter(|(marked, _)| *marked == charset.encoding());
+    let is_framed_text =
+        || hl7::framed(charset.encoding().decode(encoded).0.trim_end_matches('\0').as_bytes()).is_some();
+    let frame = match around {
+        Some(_) => Some(MllpFrame::AroundBytes),
+        None => (encoded.iter().take(4).any(|byte| *byte == hl7::START_BLOCK) && is_framed_text())
+            .then_some(MllpFrame::InText),
+    };
+    // The last character of UTF-16 may end with a zero byte.
+    let is_wide = charset.is_wide() && frame != Some(MllpFrame::AroundBytes);
+    let length = if is_wide { unpadded.len().next_multiple_of(2) } else { unpadded.len() };
+    Wrapping { has_byte_order_mark: mark.is_some(), frame, nuls: body.len().saturating_sub(length) }
 }
 
 /// Returns decoded text without byte order marks and frame.

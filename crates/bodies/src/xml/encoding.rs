@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 use crate::decode_error::{BodyDecodeError, unsupported};
-use crate::{charset, text};
+use crate::{CodePage, charset, text};
 
 /// Returns whether a body starts like XML, in an ASCII-compatible encoding or UTF-16.
-pub(crate) fn is_xml(body: &[u8]) -> bool {
+pub fn is_xml(body: &[u8]) -> bool {
     let body = Encoding::for_bom(body).map_or(body, |(_, length)| &body[length..]);
     let mut letters = body.iter().filter(|byte| **byte != 0).skip_while(|byte| byte.is_ascii_whitespace());
     letters.next() == Some(&b'<')
@@ -18,7 +18,7 @@ pub(crate) fn is_xml(body: &[u8]) -> bool {
 
 /// Decodes XML to text, using the encoding indicated by its byte order mark, first bytes or declaration.
 pub(crate) fn decode(body: &[u8]) -> Result<Cow<'_, str>, BodyDecodeError> {
-    Ok(text::decode_untyped(body, None)?.text)
+    Ok(text::decode_untyped(body, Some(CodePage::of(UTF_8)))?.text)
 }
 
 /// Returns the encoding that the declaration of 8-bit XML names.

@@ -1,4 +1,5 @@
-//! Converts XML to JSON in the literal shape, by the conventions of Python's `xmltodict`.
+//! Converts XML to JSON in the literal shape, by the conventions of Python's `xmltodict`, except that values keep
+//! their white space.
 
 use quick_xml::events::BytesStart;
 use quick_xml::name::{NamespaceResolver, ResolveResult};
@@ -79,22 +80,27 @@ impl<'d, 'a> JsonRenderer<'d, 'a> {
     fn value(&mut self, element: usize, attributes: &[Attribute], item: Option<&str>) -> Result<(), BodyDecodeError> {
         let document = self.document;
         let has_elements = document.elements(element).next().is_some();
-        let text = document.text(element)?;
-        let text = match trimmed(&text) {
-            "" if has_elements || item.is_some() => "",
-            _ if self.preserves_space => &text,
-            trimmed => trimmed,
-        };
-        if !has_elements && text.is_empty() && !attributes.is_empty() && self.is_nil(&document.tag(element)) {
+        let is_literal = has_elements || self.preserves_space;
+        let text = if is_literal { document.text(element) } else { document.significant_text(element) }?;
+        let is_blank = trimmed(&text).is_empty();
+        if !has_elements && is_blank && !attributes.is_empty() && self.is_nil(&document.tag(element)) {
             return self.json.raw("null");
         }
         let lists = match item {
-            Some(item) if text.is_empty() && self.has_only_items(element, attributes, item) => {
+            Some(item) if is_blank && self.has_only_items(element, attributes, item) => {
                 return self.array(local(document.name(element)), document.elements(element));
             }
             Some(item) => vec![item],
             None if self.lists.0.is_empty() => Vec::new(),
             None => self.lists.repeated_in(document.name(element)),
+        };
+        // White space is layout only between elements, or in a list that has none.
+        let text = if is_blank && (has_elements || !lists.is_empty()) {
+            ""
+        } else if has_elements && !self.preserves_space {
+            trimmed(&text)
+        } else {
+            &text
         };
         if !has_elements && attributes.is_empty() && lists.is_empty() {
             return if text.is_empty() { self.json.raw("null") } else { self.json.string(text) };

@@ -36,7 +36,7 @@ fn texts_dates_and_guids_are_strings() {
     let cases: [(u32, &[u8], &str); 7] = [
         (8, &utf16("Zoë 𝄞"), "Zoë 𝄞"),
         (31, &utf16("\u{feff}Zoë\0"), "Zoë"),
-        (30, b"Zo\xeb \x80\0", "Zoë €"),
+        (30, b"Zoe\0", "Zoe"),
         (7, &36526.5f64.to_le_bytes(), "2000-01-01T12:00:00"),
         (7, &630_822_816_000_000_001_i64.to_le_bytes(), "2000-01-01T00:00:00.0000001"),
         (5, &f64::NAN.to_le_bytes(), "NaN"),
@@ -54,7 +54,7 @@ fn a_body_that_contradicts_its_type_is_not_decoded() {
     assert_unread(b"abc", 8, "not UTF-16");
     assert_unread(&1e9f64.to_le_bytes(), 7, "out of range");
     assert_unread(b"abc", 68, "COM object");
-    assert_unread(&[0xff, 0], 0, "format is not recognized");
+    assert_unread(&[0xff, 1], 0, "format is not recognized");
 }
 
 #[test]

@@ -356,14 +356,22 @@ fn lenient() -> Schema {
 }
 
 #[test]
+fn an_enumeration_that_is_not_marked_specified_fails_unless_it_has_its_default() {
+    for published in [r#"{"State":"Paid","StateSpecified":false}"#, r#"{"State":2,"StateSpecified":false}"#] {
+        assert_eq!(
+            xml(&lenient(), published).unwrap_err(),
+            "Order.State has a value, although it is not marked Specified"
+        );
+    }
+}
+
+#[test]
 fn a_value_that_the_publisher_has_probably_meant_draws_a_warning() {
     for (published, warning, is_empty) in [
         ("{}", Some("the class Order has members; the publisher has probably left out the fields"), true),
         (r#"{"$type":"Order","Other":null}"#, Some("the class Order has members"), true),
         (r#"{"To":{}}"#, Some("the class Address has members"), true),
         (r#"{"Item":"Tea","To":{}}"#, Some("the class Address has members"), false),
-        (r#"{"State":"Paid","StateSpecified":false}"#, Some("State has a value, although it is not marked"), false),
-        (r#"{"State":2,"StateSpecified":false}"#, Some("State has a value"), false),
         (r#"{"State":"Open","StateSpecified":false}"#, None, false),
         (r#"{"State":0,"StateSpecified":false}"#, None, false),
         (r#"{"Item":null}"#, None, false),

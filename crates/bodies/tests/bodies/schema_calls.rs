@@ -139,3 +139,30 @@ fn a_session_of_4_mib_is_converted_in_both_directions() {
     assert!(written.len() > 3 << 20);
     assert!(to_json(&written).unwrap().body == json.as_bytes());
 }
+
+#[test]
+fn the_element_of_a_reply_is_no_operation() {
+    let element = |name: &str, member: &str, kind: &str| {
+        let member = format!("<xs:element minOccurs='0' name='{member}' nillable='true' type='{kind}'/>");
+        format!(
+            "<xs:element name='{name}'><xs:complexType><xs:sequence>{member}</xs:sequence></xs:complexType></xs:element>"
+        )
+    };
+    let further = [
+        element("GetLine", "id", "xs:int"),
+        element("GetLineResponse", "GetLineResult", "Line"),
+        "<xs:element name='WeighResponse'><xs:complexType><xs:sequence/></xs:complexType></xs:element>".to_owned(),
+        // A client's callback, which only has such a name.
+        element("PingResponse", "delay", "xs:int"),
+    ];
+    let service = SERVICE_SCHEMA.replace("</xs:schema>", &(further.concat() + "</xs:schema>"));
+    let schema = parse(&[&service, SHOP_SCHEMA]).unwrap();
+    let operations: Vec<_> = schema.operations().collect();
+    assert_eq!(operations, ["Place", "Cancel", "Keep", "Weigh", "Ping", "GetLine", "PingResponse"]);
+    let call = call(&operation("Keep", "<t:line><Count>2</Count></t:line>"));
+    assert_eq!(schema.to_json(&call, 0, None).unwrap().class, "Line");
+    let mut options = WcfOptions::default();
+    (options.action, options.address) = (Some(CONTRACT.to_owned()), Some(ADDRESS.to_owned()));
+    let written = schema.to_wcf(br#"{"Count":2}"#, None, &["Line".to_owned()], &options).unwrap();
+    assert!(text(&written.body).contains("IOrders/Keep<"));
+}

@@ -40,7 +40,7 @@ fn mono_agrees_on_every_code_page() {
 
     let lines = SAMPLES.map(|(page, text)| {
         let encode = |text: &str, body_type, page: CodePage| {
-            BASE64_STANDARD.encode(transcode(text.as_bytes(), Charset::UTF_8, body_type, page).unwrap())
+            BASE64_STANDARD.encode(transcode(text.as_bytes(), Charset::UTF_8, body_type, Some(page)).unwrap())
         };
         let xml = format!("<?xml version=\"1.0\" encoding=\"utf-8\"?><string>{text}</string>");
         let bodies =

@@ -16,7 +16,8 @@ const TRANSPARENT_EXAMPLES: &str = "examples/transparent";
 const TRANSPARENT_DRIVERS: &str = "tests/e2e/transparent_examples";
 
 /// The Python scripts that Ruff checks.
-const PYTHON_SCRIPTS: [&str; 7] = [
+const PYTHON_SCRIPTS: [&str; 8] = [
+    "tests/e2e/converted_messages",
     "tests/e2e/replies",
     FOREST_SERVERS,
     JUDGE,

@@ -217,7 +217,7 @@ impl<'a> PublishPreparer<'a> {
     async fn convert(&self, body: &ClearBody, body_type: u32, is_secret: bool) -> ConversionResult {
         let Some(wanted) = self.route.config.to.body else { return ConversionResult::AsIs };
         let (plaintext, reading) = (body.plaintext().clone(), self.route.body_reading().clone());
-        ConversionResult::run(plaintext, body_type, wanted.form, reading, is_secret, self.cpu_pool).await
+        ConversionResult::run(plaintext, body_type, wanted, reading, is_secret, self.cpu_pool).await
     }
 
     /// The error for a message that goes where `on_failure.refused` says.

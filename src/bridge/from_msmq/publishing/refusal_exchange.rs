@@ -216,6 +216,7 @@ fn wrapped(undeliverable: &UndeliverableMessage, address: &Address) -> Message {
         durable: true,
         expiration: None,
         content_type: content_type.to_owned(),
+        content_encoding: None,
         headers,
         body: Body::Clear(undeliverable.packet.clone()),
     }

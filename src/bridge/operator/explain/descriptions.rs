@@ -341,7 +341,7 @@ pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
     let correlation = if to.routing_key.is_reply_to() {
         "the request's correlation-id, else its message-id"
     } else {
-        "the message's correlation id, or its id with to.correlation_id"
+        "the message's correlation id, else a request's own id; see to.correlation_id"
     };
     property("correlation-id", message.correlation_id.clone(), correlation);
     let reply_to = "from.queue of the route whose to.queue is the response queue, else {reply_to}";
@@ -372,6 +372,7 @@ pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
     }
     property(expiration, message.expiration.map(|time| time.to_string()), "the remaining time to be received");
     property("content-type", Some(message.content_type.clone()), "to.content_type, else by the body type or to.body");
+    property("content-encoding", message.content_encoding.clone(), "the charset of a text");
     let mut headers = Vec::new();
     for (name, value) in
         message.headers.iter().filter(|(name, _)| ![GROUP_ID, MESSAGE_TYPE, NO_PRIORITY].contains(name))

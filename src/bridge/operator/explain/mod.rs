@@ -43,10 +43,7 @@ use crate::bridge::services::peers::return_addresses::ReturnAddresses;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored_packet::PulledMessage;
 use crate::bridge::translate::{ForwardedBody, ProcessedBody, add_pulled_headers, address_reply, example_to_amqp};
-use crate::config::{
-    Accepts, BodyPolicy, Config, Destination, Options, Problem, ReturnRoute, Settings, TargetForm, check_sendable,
-    unrestored_bodies,
-};
+use crate::config::{Accepts, Config, Destination, Options, ReturnRoute, Settings, TargetForm, check_sendable};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{
     BaseHeader, DeliveryMode, FormatName, Frame, Guid, MessageId, Packet, QueueField, Sid, TransactionHeader,
@@ -66,8 +63,6 @@ pub struct Explainer {
     cpu_pool: CpuPool,
     locator: Locator,
     return_routes: Vec<ReturnRoute>,
-    /// The warnings about routes to MSMQ, each with the name of its route.
-    warnings: Vec<(String, Problem)>,
     options: Options,
     /// The names of the routes whose queues have no number yet.
     unnumbered: BTreeSet<String>,
@@ -366,7 +361,6 @@ impl Explainer {
         let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?).with_addresses(&options);
         let keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime);
         let protector = MessageProtector::new(own, None, locator.clone(), keys, decryptor.cpu_pool(), clock);
-        let warnings = unrestored_bodies(&config, &options);
         let own_queues = OwnQueues::from_config(&config, &options);
         let route_services =
             RouteServices::from_config(&config, &own_queues, own, &store, &decryptor, &protector).await;
@@ -395,7 +389,6 @@ impl Explainer {
             cpu_pool: decryptor.cpu_pool(),
             locator,
             return_routes,
-            warnings,
             options,
             unnumbered,
             fixed,
@@ -429,9 +422,7 @@ impl Explainer {
         }
         let undecided = self.admission.undecided_name(name, &rejection);
         match (self.way(name).await, undecided) {
-            (Ok(Some(way)), _) if !self.admission.is_ours(name, called) => {
-                Ok(elsewhere(name, way, &rejection, &self.warnings))
-            }
+            (Ok(Some(way)), _) if !self.admission.is_ours(name, called) => Ok(elsewhere(name, way, &rejection)),
             (_, Some(why)) => Ok(NameExplanation {
                 because: why.clone(),
                 example: Some(ExampleOutcome::Held { why }),
@@ -587,14 +578,8 @@ impl Explainer {
         marks: AuthenticationFlags,
         pulled: Option<&PulledMessage>,
     ) -> ExampleOutcome {
-        if let Some(body) = route.config.to.body {
+        if route.config.to.body.is_some() {
             let (sample, body_type) = sample_body(message.properties.body_type);
-            if body.policy == BodyPolicy::SetAside
-                && route.body_reading().schema.is_none()
-                && let Err(why) = msmq_bodies::read(sample, body_type, body.form)
-            {
-                return ExampleOutcome::SetAside { why: format!("its body can't be converted: {why}") };
-            }
             message.properties.set_body(sample.into(), body_type);
         }
         let contents = match (&route.handling, ClearBody::of(&message)) {
@@ -694,14 +679,7 @@ impl ExampleOutcome {
     }
 }
 
-fn elsewhere(
-    name: &FormatName,
-    way: RemoteDestination,
-    rejection: &Rejection,
-    warnings: &[(String, Problem)],
-) -> NameExplanation {
-    let warnings = warnings.iter().filter(|(name, _)| way.routes.iter().any(|route| route.name == *name));
-    let warnings: Vec<_> = warnings.map(|(_, warning)| warning.text.clone()).collect();
+fn elsewhere(name: &FormatName, way: RemoteDestination, rejection: &Rejection) -> NameExplanation {
     NameExplanation {
         verdict: Verdict::LeadsElsewhere,
         because: "the queue is on another machine, and a route to MSMQ sends to it".to_owned(),
@@ -712,7 +690,6 @@ fn elsewhere(
             rejection.terms().class
         ))
         .chain(left_with_sender(rejection))
-        .chain(warnings)
         .collect(),
         ..refused(name, rejection)
     }

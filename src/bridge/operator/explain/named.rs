@@ -55,7 +55,6 @@ impl Explainer {
                 RemoteDestination { routes, found_by: "by the name in each message".to_owned(), addresses: Vec::new() }
             }
         };
-        let warnings = self.warnings.iter().filter(|(name, _)| *name == route.name);
         Ok(NameExplanation {
             format_name,
             verdict: Verdict::LeadsElsewhere,
@@ -66,7 +65,7 @@ impl Explainer {
             replies: Vec::new(),
             failures: Vec::new(),
             way: Some(way),
-            notes: warnings.map(|(_, warning)| warning.text.clone()).collect(),
+            notes: Vec::new(),
         })
     }
 }

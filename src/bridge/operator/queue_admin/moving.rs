@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use super::naming::{QueueKind, ResolvedQueue, destination, is_same_name};
+use super::naming::{QueueKind, ResolvedQueue, destination};
 use super::origin::fixed_destination;
 use super::relocation::Relocation;
 use super::selection::Purpose;
 use super::{Condition, OperationCounts, QueueAdmin, QueueError, Selector};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::queue_names::{PREFIX, REFUSED, UNSENDABLE};
+use crate::config::queue_name::is_same_name;
 
 /// A request to move messages between queues.
 #[derive(Clone, Debug, Default)]

@@ -194,7 +194,7 @@ impl QueueAdmin {
                 QueueError::Senseless(format!("{text:?} is not a valid queue name; see mqbridge queue list"))
             })?;
             if machine == "." {
-                return Ok(queue.to_string().to_lowercase());
+                return Ok(self.admission.routes().stored_path(&queue.to_string()));
             }
             // A foreign computer that is no longer configured may have left messages.
             if self.store.find(&text.to_lowercase()).is_some() {
@@ -305,10 +305,6 @@ pub(super) fn destination(name: &str) -> Result<FormatName, QueueError> {
 pub(super) fn outgoing_destination(name: &str) -> Option<Result<FormatName, QueueError>> {
     let text = name.strip_prefix(PREFIX).or_else(|| name.strip_prefix(FINAL_PREFIX))?;
     Some(text.parse().map_err(|error| unreadable(&error)))
-}
-
-pub(super) fn is_same_name(one: &FormatName, other: &FormatName) -> bool {
-    one.to_text().to_lowercase() == other.to_text().to_lowercase()
 }
 
 fn unreadable(error: &FormatNameError) -> QueueError {

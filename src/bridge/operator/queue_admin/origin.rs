@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
-use super::naming::{CALLED, QueueKind, ResolvedQueue, is_same_name, outgoing_destination};
+use super::naming::{CALLED, QueueKind, ResolvedQueue, outgoing_destination};
 use super::{QueueAdmin, QueueError};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::queue_names::{PREFIX, REFUSED, ROUTE_PREFIX, UNREADABLE, UNSENDABLE};
 use crate::config::Destination;
+use crate::config::queue_name::is_same_name;
 use crate::mqqb::wire::FormatName;
 use crate::store::{SetAside, StoredMessage};
 

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use crate::config::queue_name::folded;
 use crate::config::queue_name::is_destination;
 use crate::config::{Accepts, Config, Delivery, Destination, Options, ReturnRoute, Route};
 use crate::mqqb::wire::{FormatName, Protocol, QueuePath};
@@ -62,7 +63,7 @@ pub(crate) struct Endpoints {
 impl Endpoints {
     /// Returns the broker's name for an MSMQ queue. `machine` may be the short form of a DNS name in a route.
     pub(crate) fn in_broker(&self, queue: &str, machine: &str, naming: BrokerNaming) -> Option<String> {
-        let key = (queue.to_lowercase(), machine.to_lowercase());
+        let key = (folded(&queue), machine.to_lowercase());
         let by_short_name = || self.by_short_name.get(&key)?.as_ref().map(|(_, endpoint)| endpoint);
         self.in_broker.get(&key).or_else(by_short_name)?.name(naming)
     }
@@ -85,7 +86,7 @@ impl Endpoints {
 
     /// Adds a name under which MSMQ knows an endpoint.
     fn spell(&mut self, queue: &str, machine: &str, broker: &BrokerEndpoint) {
-        let (queue, machine) = (queue.to_lowercase(), machine.to_lowercase());
+        let (queue, machine) = (folded(&queue), machine.to_lowercase());
         if let Some((short, _)) = machine.split_once('.') {
             self.by_short_name
                 .entry((queue.clone(), short.to_owned()))
@@ -154,7 +155,7 @@ impl EndpointTable {
         let Some((to, (queue, machine))) = destination(route).zip(private_queue(name)) else { return };
         let endpoints = self.of_mut(&route.from.connector);
         // Another route to the same queue may have precedence.
-        if let Some(broker) = endpoints.in_broker.get(&(to.queue.to_lowercase(), to.machine.to_lowercase())).cloned() {
+        if let Some(broker) = endpoints.in_broker.get(&(folded(&to.queue), to.machine.to_lowercase())).cloned() {
             endpoints.spell(queue, machine, &broker);
         }
     }

@@ -10,7 +10,7 @@ use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::services::guid_ids::GuidId;
 use crate::bridge::tracking::queues::outgoing::{NO_CALLED_ADDRESS, QueuePurpose};
 use crate::bridge::tracking::requests::PendingRequest;
-use crate::bridge::translate::{ReplyAddress, frameworks, is_signed};
+use crate::bridge::translate::{ReplyAddress, frameworks, is_correlated_by_own_id, is_signed};
 use crate::config::reply_to::names_exchange_or_topic;
 use crate::config::{Destination, Protection, ResponseQueue};
 use crate::mqqb::wire::{FormatName, Guid, MessageId, QueueField, UserMessage};
@@ -235,6 +235,7 @@ impl Preparer {
         } else if correlation_id.is_some_and(|id| !id.is_empty())
             && message.properties.correlation_id == [0; MessageId::SIZE]
             && config.to.pack.is_none()
+            && !is_correlated_by_own_id(incoming)
             // Many publishers put a correlation-id on every message.
             && !self.has_dropped_correlation_id.swap(true, Ordering::Relaxed)
         {

@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 
 use msmq_bodies::{
     BodyDecodeError, BodyFormat, Charset, CodePage, EncodedBody, JsonShape, Lists, OutputFormat, ReadOptions, Schema,
-    SchemaMismatch, TargetFormat, WcfOptions, WriteFormat, WriteOptions, read, read_with, transcode, write_with,
+    SchemaMismatch, TargetFormat, WcfOptions, WriteFormat, WriteOptions, is_xml, read, read_with, transcode,
+    write_with,
 };
 
 /// An entry of each form, with the names that the corpus uses.
@@ -240,7 +241,8 @@ fn strings(body: &[u8]) {
             // In UTF-16, these two letters have the bytes of `<?xm`.
             bare_text(body).filter(|text| !text.is_empty() && !text.contains("\u{3f3c}\u{6d78}"))
         } else {
-            str::from_utf8(body).ok().filter(|text| !text.starts_with('\u{feff}'))
+            // The XML of a string is not wrapped again.
+            str::from_utf8(body).ok().filter(|text| !text.starts_with('\u{feff}') && !text.contains("<string"))
         };
         if let Some(text) = text {
             let written = written.expect("any text is a string");
@@ -259,10 +261,14 @@ fn documents(body: &[u8]) {
         WriteFormat::Wcf(call)
     };
     let xml = || WriteFormat::Basic(TargetFormat::Xml);
+    // A body that has the format may exceed what the bridge itself can read.
+    let is_passed =
+        |written: &EncodedBody| written.body == body || written.content_type.contains("xml") && is_xml(body);
     for (format, lists) in [(xml(), Lists::default()), (xml(), lists()), (wcf(false), lists()), (wcf(true), lists())] {
         let mut options = WriteOptions::new(format);
         options.lists = lists;
-        if let Some(written) = written(body, &options).filter(|written| !written.body.is_empty()) {
+        if let Some(written) = written(body, &options).filter(|written| !written.body.is_empty() && !is_passed(written))
+        {
             assert_readable(&written.body, OutputFormat::Text);
             assert_readable(&written.body, OutputFormat::Json);
         }
@@ -274,12 +280,12 @@ fn transcoding(body: &[u8], code_page: CodePage) {
     let mut options = ReadOptions::default();
     options.code_page = Some(code_page);
     for body_type in [8, 30] {
-        if let Ok(encoded) = transcode(body, declared.unwrap_or(Charset::UTF_8), body_type, code_page) {
+        if let Ok(encoded) = transcode(body, declared.unwrap_or(Charset::UTF_8), body_type, Some(code_page)) {
             assert!(encoded.len() <= 4 * body.len() + 100);
         }
         // After a letter, nothing in the text can declare or suggest another encoding.
         let Some(text) = bare_text(body).map(|text| format!("a{text}")) else { continue };
-        match transcode(text.as_bytes(), Charset::UTF_8, body_type, code_page) {
+        match transcode(text.as_bytes(), Charset::UTF_8, body_type, Some(code_page)) {
             Ok(encoded) => assert_eq!(string_in(&encoded, body_type, &options), text),
             Err(why) => assert!(body_type == 30 && !text.is_ascii(), "{why}"),
         }

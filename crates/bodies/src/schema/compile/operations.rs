@@ -1,6 +1,6 @@
 //! Finds the operations of a WCF service among the global elements.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::Compiler;
 use super::classes::index;
@@ -10,8 +10,13 @@ impl Compiler<'_> {
     /// `svcutil` exports an operation as an element with an anonymous type, whose elements are the parameters.
     pub(super) fn add_operations(&mut self) {
         let elements: Vec<_> = self.model.roots.iter().map(|root| root.element.clone()).collect();
+        let names: HashSet<_> = elements.iter().map(|it| (it.name.namespace, it.name.local.clone())).collect();
         for element in elements {
             let Some(parameters) = self.parameters(&element) else { continue };
+            if replied_to(&element, &parameters).is_some_and(|to| names.contains(&(element.name.namespace, to.into())))
+            {
+                continue;
+            }
             let parameter = self.only_object(&parameters);
             let class = element.name.local.clone();
             let type_id = self.add_type(None, Content::Class(parameters));
@@ -58,4 +63,12 @@ impl Compiler<'_> {
         }
         self.model.operations = operations;
     }
+}
+
+/// Returns `Get` if the element has the form of a reply to it: `GetResponse`, which is empty or begins with `GetResult`.
+/// With other parameters, that name can be an operation of its own.
+fn replied_to<'e>(element: &'e Element, parameters: &Class) -> Option<&'e str> {
+    let operation = element.name.local.strip_suffix("Response")?;
+    let is_result = |first: &Member| first.name.strip_suffix("Result") == Some(operation);
+    parameters.members.first().is_none_or(is_result).then_some(operation)
 }

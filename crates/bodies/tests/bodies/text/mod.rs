@@ -29,7 +29,6 @@ fn code_pages_have_the_names_that_windows_users_know() {
             assert_eq!(code_page(name).name(), expected, "{name}");
         }
     }
-    assert_eq!(CodePage::default(), code_page("1252"));
 }
 
 #[test]

@@ -75,7 +75,7 @@ fn other_processing_instructions_declare_nothing() {
 #[test]
 fn a_string_that_was_converted_after_its_declaration_is_in_the_code_page() {
     for declared in ["utf-8", "utf-16"] {
-        assert_eq!(converted(&xml(declared, b"K\xe4se"), 30, Text).as_bytes(), xml("utf-8", "Käse".as_bytes()));
+        assert_unread(&xml(declared, b"K\xe4se"), 30, "to.code_page");
         assert_eq!(read_in("1251", &xml(declared, TEA), 30, Text).unwrap().as_bytes(), xml("utf-8", "Чай".as_bytes()));
     }
     assert_eq!(converted(&xml("IBM437", b"Tea"), 30, Text).as_bytes(), xml("utf-8", b"Tea"));
@@ -86,8 +86,8 @@ fn xml_and_json_in_8_bit_strings_are_utf8_if_they_can_be() {
     for text in [r#"{"a":"Käse"}"#, "<a>Käse</a>", "<?xml version='1.0'?><a>Käse</a>"] {
         assert_eq!(converted(format!("{text}\0").as_bytes(), 30, Text), text);
     }
-    assert_eq!(converted(b"{\"a\":\"K\xe4se\"}", 30, Text), r#"{"a":"Käse"}"#);
-    assert_eq!(converted("Käse".as_bytes(), 30, Text), "KÃ¤se");
+    assert_eq!(read_in("1252", b"{\"a\":\"K\xe4se\"}", 30, Text).unwrap(), r#"{"a":"Käse"}"#);
+    assert_unread("Käse".as_bytes(), 30, "to.code_page");
     // These bytes are also UTF-8 for "é".
     assert_eq!(read_in("936", b"[\"\xc3\xa9\"]", 30, Text).unwrap(), r#"["茅"]"#);
 }
@@ -192,9 +192,9 @@ fn hl7_is_read_in_the_charset_that_it_names() {
 #[test]
 fn the_code_page_applies_to_text_that_declares_nothing() {
     let between = |start: &str, end: &str| [start.as_bytes(), TEA, end.as_bytes()].concat();
-    assert_eq!(converted(TEA, 30, Text), "×àé");
+    assert_unread(TEA, 30, "to.code_page");
     assert_eq!(read_in("1251", TEA, 30, Json).unwrap(), r#""Чай""#);
-    assert_unread(TEA, 0, "not recognized");
+    assert_unread(TEA, 0, "to.code_page");
     for body_type in UNTYPED {
         assert_eq!(read_in("1251", TEA, body_type, Text).unwrap(), "Чай");
         assert_eq!(read_in("1251", "Чай".as_bytes(), body_type, Text).unwrap(), "Чай");

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use msmq_bodies::{Charset, CharsetError, CodePage, TargetFormat, WriteFormat, WriteOptions, transcode, write_with};
+use msmq_bodies::{Charset, CharsetError, TargetFormat, WriteFormat, WriteOptions, transcode, write_with};
 use test_support::body_encoders::utf16;
 
 use super::utf16_big_endian;
@@ -87,11 +87,15 @@ fn text_is_decoded_by_its_content_encoding() {
     ] {
         assert_eq!(activex_string(&body, name), Ok(utf16("Käse")), "{name}");
         for (body_type, expected) in [(30, b"K\xe4se".into()), (8, utf16("Käse")), (31, utf16("Käse"))] {
-            assert_eq!(transcode(&body, charset(name), body_type, CodePage::default()).unwrap(), expected, "{name}");
+            assert_eq!(
+                transcode(&body, charset(name), body_type, Some(code_page("1252"))).unwrap(),
+                expected,
+                "{name}"
+            );
         }
     }
     assert_eq!(activex_string("Käse".as_bytes(), "US-ASCII").unwrap_err(), "it is not valid US-ASCII text");
-    let why = transcode(b"K\xe4se", Charset::UTF_8, 30, CodePage::default()).unwrap_err();
+    let why = transcode(b"K\xe4se", Charset::UTF_8, 30, None).unwrap_err();
     assert_eq!(why.to_string(), "it is not valid UTF-8 text");
 }
 
@@ -112,20 +116,24 @@ fn the_first_character_that_the_code_page_lacks_is_named() {
         ("932", "茶 ¥5 ä", "it contains '¥' (U+00A5), which Shift_JIS lacks"),
         ("932", "茶 ä ¥5", "it contains 'ä' (U+00E4), which Shift_JIS lacks"),
     ] {
-        assert_eq!(transcode(text.as_bytes(), Charset::UTF_8, 30, code_page(page)).unwrap_err().to_string(), expected);
+        assert_eq!(
+            transcode(text.as_bytes(), Charset::UTF_8, 30, Some(code_page(page))).unwrap_err().to_string(),
+            expected
+        );
     }
 }
 
 #[test]
 fn text_may_grow_in_a_code_page() {
     let text = "ß".repeat(1000);
-    let encoded = transcode(text.as_bytes(), Charset::UTF_8, 30, code_page("gb18030")).unwrap();
+    let encoded = transcode(text.as_bytes(), Charset::UTF_8, 30, Some(code_page("gb18030"))).unwrap();
     assert_eq!(encoded, b"\x81\x30\x89\x38".repeat(1000));
 }
 
 #[test]
 fn an_xml_declaration_names_the_new_encoding() {
-    let ansi = |xml: &str, page| transcode(xml.as_bytes(), Charset::UTF_8, 30, code_page(page)).unwrap().into_owned();
+    let ansi =
+        |xml: &str, page| transcode(xml.as_bytes(), Charset::UTF_8, 30, Some(code_page(page))).unwrap().into_owned();
     assert_eq!(
         ansi("<?xml version='1.0' standalone='yes'?><a>ä</a>", "1252"),
         b"<?xml version='1.0' encoding='windows-1252' standalone='yes'?><a>\xe4</a>"
@@ -133,10 +141,7 @@ fn an_xml_declaration_names_the_new_encoding() {
     assert_eq!(ansi("<a encoding='utf-8'>ä</a>", "1252"), b"<a encoding='utf-8'>\xe4</a>");
     let xml = |encoding| format!("<?xml version=\"1.0\" encoding=\"{encoding}\"?><a/>");
     assert_eq!(ansi(&xml("UTF-8"), "1251"), xml("windows-1251").as_bytes());
-    assert_eq!(
-        transcode(xml("UTF-8").as_bytes(), Charset::UTF_8, 8, CodePage::default()).unwrap(),
-        utf16(&xml("utf-16"))
-    );
+    assert_eq!(transcode(xml("UTF-8").as_bytes(), Charset::UTF_8, 8, None).unwrap(), utf16(&xml("utf-16")));
 }
 
 #[test]
@@ -150,7 +155,7 @@ fn bodies_that_need_no_change_are_borrowed() {
         (b"\xff", "utf-8", 0x1011),
     ];
     for (body, name, body_type) in cases {
-        let result = transcode(body, charset(name), body_type, CodePage::default()).unwrap();
+        let result = transcode(body, charset(name), body_type, None).unwrap();
         assert!(matches!(result, Cow::Borrowed(same) if same == body), "{name} {body_type}");
     }
 }

@@ -6,12 +6,13 @@ use bytes::Bytes;
 
 use super::Candidate;
 use crate::bridge::operator::queue_admin::move_refusal::MoveRefusal;
-use crate::bridge::operator::queue_admin::naming::{CALLED, QueueKind, ResolvedQueue, destination, is_same_name};
+use crate::bridge::operator::queue_admin::naming::{CALLED, QueueKind, ResolvedQueue, destination};
 use crate::bridge::operator::queue_admin::{QueueAdmin, QueueError};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::config::machines::local_queue_of;
+use crate::config::queue_name::{folded, is_same_name};
 use crate::mqqb::wire::{FormatName, UserMessage};
 use crate::store::SetAside;
 
@@ -154,9 +155,7 @@ fn check_origin(candidate: &Candidate<'_>, reason: Option<&SetAside>, to: &Resol
 /// Whether two format names have the same queue name, possibly on different machines.
 fn is_same_queue(one: &FormatName, other: &FormatName) -> bool {
     match (one, other) {
-        (FormatName::Direct(one), FormatName::Direct(other)) => {
-            one.queue.to_string().eq_ignore_ascii_case(&other.queue.to_string())
-        }
+        (FormatName::Direct(one), FormatName::Direct(other)) => folded(&one.queue) == folded(&other.queue),
         _ => is_same_name(one, other),
     }
 }

@@ -6,7 +6,7 @@ use super::{Candidate, Plan};
 use crate::bridge::from_msmq::publishing::preparation::decrypt;
 use crate::bridge::operator::queue_admin::QueueAdmin;
 use crate::bridge::operator::queue_admin::move_refusal::MoveRefusal;
-use crate::bridge::operator::queue_admin::naming::{QueueKind, ResolvedQueue, is_same_name, outgoing_destination};
+use crate::bridge::operator::queue_admin::naming::{QueueKind, ResolvedQueue, outgoing_destination};
 use crate::bridge::operator::queue_admin::origin::{RouteRecord, fixed_destination};
 use crate::bridge::routes::BodyHandling;
 use crate::bridge::routes::return_entry::ReturnEntry;
@@ -18,6 +18,7 @@ use crate::bridge::tracking::queues::outgoing::QueuePurpose;
 use crate::bridge::translate::{JournalCopy, make_transactional};
 use crate::config::Delivery;
 use crate::config::queue_name::check_destination;
+use crate::config::queue_name::is_same_name;
 use crate::mqqb::wire::{FormatName, Guid, QueueField, UserMessage};
 
 impl QueueAdmin {

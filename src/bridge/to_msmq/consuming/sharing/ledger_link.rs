@@ -151,6 +151,7 @@ impl LedgerLink {
             durable: true,
             expiration: None,
             content_type: "application/octet-stream".to_owned(),
+            content_encoding: None,
             headers: Headers::new(),
             body: Body::Clear(entry),
         };
