@@ -43,8 +43,8 @@ fn bodies_reach_the_broker_converted_or_marked_or_are_set_aside() {
     let (uri, name, runtime) = (SharedBroker::uri().unwrap(), unique("bodies"), runtime());
     let application = runtime.block_on(QueueConsumer::declare(&uri, &name));
     let json = route("json", &name, "k", "", "body = 'json'");
-    let text = route("text", &name, "k", "", "body = 'text'\ncontent_type = 'text/csv'");
-    let strict = format!("body = 'text'\nbody_policy = 'set-aside'\n[on_failure]\nrefused = 'exchange:{name}'");
+    let text = route("text", &name, "k", "", "body = 'text'\ncontent_type = 'text/csv'\nbody_policy = 'pass'");
+    let strict = format!("body = 'text'\n[on_failure]\nrefused = 'exchange:{name}'");
     let strict = route("strict", &name, "k", "", &strict);
     let setup = Setup::with_broker(&uri, "", &[("json", &json), ("text", &text), ("strict", &strict)]);
     let bridge = setup.spawn();
@@ -56,6 +56,7 @@ fn bodies_reach_the_broker_converted_or_marked_or_are_set_aside() {
         with_body("text", 4, b"a\0,\0\xeb\0", 8),
         with_body("text", 5, ARRAY, 768),
         with_body("strict", 6, ARRAY, 768),
+        with_body("strict", 7, b"\xeb\0", 8),
     ];
     deliver(bridge.address, &sent);
     let mut arrived = runtime.block_on(application.receive(sent.len()));
@@ -67,12 +68,15 @@ fn bodies_reach_the_broker_converted_or_marked_or_are_set_aside() {
         ("a,ë".into(), "text/csv", Some("activex"), None),
         (ARRAY.into(), "application/octet-stream", None, Some(768)),
         (encoded(&sent[5]).into(), "application/vnd.msmq.packet", None, None),
+        ("ë".into(), "text/plain", Some("activex"), None),
     ];
     for (arrived, (body, content_type, form, body_type)) in arrived.iter().zip(expected) {
         assert_eq!(arrived.body(), body);
         assert_eq!(arrived.0.properties.content_type().as_ref().unwrap().as_str(), content_type);
         assert_eq!((arrived.text("msmq-body-form").as_deref(), arrived.number("msmq-body-type")), (form, body_type));
         assert_eq!(arrived.header("msmq-body-unread").is_some(), arrived.ordinal() == 5);
+        let encoding = arrived.0.properties.content_encoding().as_ref().map(ToString::to_string);
+        assert_eq!(encoding.as_deref(), (content_type == "text/plain").then_some("utf-8"));
     }
     for event in bridge.wait_for_events("body_unread", 2) {
         assert_eq!(event["reason"], arrived[4].text("msmq-body-unread").unwrap());
@@ -95,8 +99,8 @@ fn replies_reach_windows_converted_or_unchanged_or_are_rejected() {
             publisher.publish(queue, BasicProperties::default(), b"a&").await;
         }
     });
-    let lenient = return_route(&lenient, WINDOWS, "", "body = 'activex-string'");
-    let strict = return_route(&strict, WINDOWS, "", "body = 'xml-string'\nbody_policy = 'set-aside'");
+    let lenient = return_route(&lenient, WINDOWS, "", "body = 'activex-string'\nbody_policy = 'pass'");
+    let strict = return_route(&strict, WINDOWS, "", "body = 'xml-string'");
     let setup = Setup::with_broker(&uri, RETURNING, &[("lenient", &lenient), ("strict", &strict)]);
     let machine = BlockingMachine::known_to(&setup, "win01");
     let bridge = setup.spawn();

@@ -55,7 +55,10 @@ fn dotnet_reads_equal_objects_in_both_directions() {
         let schema = format!("schema = '{}'", judge.folder().join(schema).display());
         runtime.block_on(publisher.declare(&queue, None));
         setup.write(&format!("routes/{case}.toml"), route(case, &name, "k", "", &format!("body = 'json'\n{schema}")));
-        let back = return_route(&queue, r"DIRECT=OS:win01\private$\old", "", &format!("body = 'xml'\n{schema}"));
+        // Without its nulls, one such object is `{}`.
+        let policy = if case.ends_with("nullables") { "pass" } else { "set-aside" };
+        let to = format!("body = 'xml'\nbody_policy = '{policy}'\n{schema}");
+        let back = return_route(&queue, r"DIRECT=OS:win01\private$\old", "", &to);
         setup.write(&format!("routes/{case}-back.toml"), back);
     }
     let machine = BlockingMachine::known_to(&setup, "win01");

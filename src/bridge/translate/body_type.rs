@@ -2,7 +2,7 @@
 //! knows.
 
 use connector_api::{Headers, IncomingMessage, Value};
-use msmq_bodies::{Charset, CodePage};
+use msmq_bodies::{Charset, CodePage, is_evidently_utf8};
 
 use super::ConversionResult;
 use crate::bridge::routes::RouteEntry;
@@ -56,7 +56,7 @@ pub(super) fn content_type(
     let (content_type, charset) = match (conversion, route.config.to.content_type.as_deref()) {
         // A configured content type does not apply to a body that failed to convert.
         (ConversionResult::Unread { .. }, _) | (ConversionResult::AsIs, None) => match body_type {
-            BSTR | LPWSTR => ("text/plain; charset=utf-16le", None),
+            BSTR | LPWSTR if !plaintext.is_some_and(is_evidently_utf8) => ("text/plain; charset=utf-16le", None),
             LPSTR if plaintext.is_some_and(<[u8]>::is_ascii) => (TEXT, None),
             LPSTR => return of_8_bit_text(plaintext, route.body_reading().options.code_page),
             _ => (OCTETS, None),

@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use connector_api::{IncomingMessage, Value, amqp10};
 use msmq_bodies::{
-    BodyEncodeError, BodyFormat, Charset, CodePage, OriginalText, Schema, WriteFormat, WriteOptions, is_utf8_text,
-    is_xml, transcode,
+    BodyEncodeError, BodyFormat, Charset, CodePage, OriginalText, Schema, WriteFormat, WriteOptions, is_8_bit_text,
+    is_evidently_utf8, is_utf8_text, is_xml, transcode,
 };
 
 use super::addressing::{SOURCE_MACHINE, destination, is_reply};
@@ -24,9 +24,6 @@ pub(super) const FOUND_CLASS: &str = "msmq-body-class";
 
 /// The headers in which frameworks name the class of a body: `MassTransit`, `NServiceBus`, Rebus and Spring.
 const CLASS_HEADERS: [&str; 4] = ["MT-MessageType", "NServiceBus.EnclosedMessageTypes", "rbs2-msg-type", "__TypeId__"];
-
-/// Up to this size, UTF-16 can be valid UTF-8 by chance: `田中` has the bytes of `0u-N`.
-const AMBIGUOUS_BYTES: usize = 32;
 
 /// Returns the delivery with its body converted for Windows, or `None` if it needs no change.
 pub(in crate::bridge) async fn for_windows(
@@ -110,11 +107,8 @@ async fn write(
 fn named_type(incoming: &IncomingMessage, route: &ReturnRoute, code_page: Option<CodePage>) -> Option<u32> {
     let is_text =
         || media_type(incoming).map_or_else(|| is_utf8_text(&incoming.body), |it| it.eq_ignore_ascii_case(TEXT));
-    route
-        .to
-        .body_type
-        .or_else(|| type_in_header(incoming))
-        .or_else(|| (code_page.is_some() && is_text()).then_some(LPSTR))
+    let named = route.to.body_type.or_else(|| type_in_header(incoming));
+    named.or_else(|| (code_page.is_some() && is_text()).then_some(LPSTR))
 }
 
 fn type_in_header(incoming: &IncomingMessage) -> Option<u32> {
@@ -124,17 +118,13 @@ fn type_in_header(incoming: &IncomingMessage) -> Option<u32> {
 /// Returns the charset that a delivery declares, unless its bytes contradict the properties that it has copied.
 fn charset(incoming: &IncomingMessage, route: &ReturnRoute) -> Result<Option<Charset>, ConversionError> {
     let IncomingMessage { content_type, content_encoding, headers, body, .. } = incoming;
+    let may_be_copied = || headers.get(SOURCE_MACHINE).is_some() && !is_forwarded(incoming, route);
+    let is_ambiguous = || !body.is_empty() && is_utf8_text(body) && may_be_copied();
+    let wide = Some(Charset::UTF_16LE);
     match Charset::declared(content_type.as_deref(), content_encoding.as_deref()).map_err(BodyEncodeError::from)? {
-        Some(declared) if declared == Charset::UTF_16LE && !body.is_empty() && is_utf8_text(body) => {
-            if body.len() % 2 == 1 || body.len() > AMBIGUOUS_BYTES {
-                return Ok(Some(Charset::UTF_8));
-            }
-            let may_be_copied = headers.get(SOURCE_MACHINE).is_some() && !is_forwarded(incoming, route);
-            if may_be_copied { Err(ConversionError::AmbiguousText) } else { Ok(Some(Charset::UTF_16LE)) }
-        }
-        None if matches!(type_in_header(incoming), Some(BSTR | LPWSTR)) && !is_utf8_text(body) => {
-            Ok(Some(Charset::UTF_16LE))
-        }
+        declared if declared == wide && is_evidently_utf8(body) => Ok(Some(Charset::UTF_8)),
+        declared if declared == wide && is_ambiguous() => Err(ConversionError::AmbiguousText),
+        None if matches!(type_in_header(incoming), Some(BSTR | LPWSTR)) && !is_8_bit_text(body) => Ok(wide),
         declared => Ok(declared),
     }
 }
@@ -147,9 +137,13 @@ async fn encode(
     code_page: Option<CodePage>,
     cpu_pool: &CpuPool,
 ) -> Result<Option<IncomingMessage>, ConversionError> {
-    // The bridge gives UTF-16 no content encoding, so a program has replaced such a body.
-    let is_replaced = body_type != LPSTR && incoming.content_encoding.is_some();
-    if type_in_header(incoming) == Some(body_type) && !is_replaced && is_forwarded(incoming, route) {
+    // The bridge publishes the body types of UTF-16 in neither way.
+    let is_replaced =
+        incoming.content_encoding.is_some() || media_type(incoming) == Some(TEXT) && is_evidently_utf8(&incoming.body);
+    if type_in_header(incoming) == Some(body_type)
+        && is_forwarded(incoming, route)
+        && (body_type == LPSTR || !is_replaced)
+    {
         return Ok(None);
     }
     let is_utf8 =
@@ -160,10 +154,11 @@ async fn encode(
             move || transcode(&body, charset, body_type, code_page).map(|encoded| Bytes::from(encoded.into_owned()));
         body = by_size(incoming.body.len(), cpu_pool, encode).await?.map_err(ConversionError::CodePage)?;
     }
-    let target = match code_page {
-        _ if body == incoming.body && (code_page.is_none() || body_type != LPSTR) => return Ok(None),
-        _ if body_type != LPSTR => Charset::UTF_16LE,
-        code_page => code_page.map_or(Charset::UTF_8, CodePage::charset),
+    let target = match (body_type, code_page) {
+        (LPSTR, Some(code_page)) => code_page.charset(),
+        _ if body == incoming.body => return Ok(None),
+        (LPSTR, None) => Charset::UTF_8,
+        _ => Charset::UTF_16LE,
     };
     Ok(Some(with_text(incoming, body, body_type, target)))
 }

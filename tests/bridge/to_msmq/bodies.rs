@@ -189,6 +189,9 @@ async fn utf8_gets_the_encoding_of_the_body_type_that_a_key_or_the_header_names(
         (with_all_properties(long.as_bytes()), &wide_long, 8),
         (with_all_properties(&wide), &wide, 8),
         (reply_to(&request, published(&wide, "application/data", Some("binary"))), &wide, 8),
+        (IncomingMessage { body: CHEESE.into(), ..request.clone() }, &wide, 8),
+        // `XmlMessageFormatter` writes UTF-8, whatever body type a program sets.
+        (converted("", ORDER, 8).await, ORDER, 8),
         // These bytes are also valid UTF-8.
         (converted("", &name, 8).await, &name, 8),
     ];
@@ -241,6 +244,7 @@ async fn text_from_windows_has_its_charset_if_that_is_known_and_is_otherwise_byt
         assert_eq!(message.body.bytes(), body);
         assert_eq!((&*message.content_type, message.content_encoding.as_deref()), (content_type, encoding), "{to}");
     }
+    assert_eq!(received("", ORDER, 8).await.content_type, "application/octet-stream");
 }
 
 #[tokio::test]

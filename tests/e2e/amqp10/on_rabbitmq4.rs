@@ -20,6 +20,8 @@ fn a_reader_of_0_9_1_sees_the_same_message() {
     let older = Setup::with_broker(&uri, "", &[("orders", &route("orders", &name, "a.{label}", "", ""))]);
     assert_command(&newer, &["check", "--online"], true, &["connected and logged in"]);
     let mut sent = [full(4, 100, DeliveryMode::Recoverable), full(8, 0, DeliveryMode::Express)];
+    // It gets a content encoding.
+    sent[1].properties.set_body("<a>ü</a>".into(), 30);
     sent[0].properties.label = Some(WideText::from_text(&format!("50% a/b+c?{}", "ü".repeat(100))));
     let [newer, older] = [newer, older].map(|setup| {
         let bridge = setup.spawn();

@@ -19,7 +19,7 @@ for message in [
     Message(body="Käse", properties={"msmq-body-type": 8}),
     Message(body=b"\x00\xff", inferred=False),
     Message(body=b"\x00\x53\x77", inferred=True, correlation_id=uuid.UUID(REQUEST)),
-    Message(body=None, correlation_id=f"{REQUEST}\\5".encode(), id=b"\xff\xfe"),
+    Message(body="", correlation_id=f"{REQUEST}\\5".encode(), id=b"\xff\xfe"),
 ]:
     sender.send(message)
 connection.close()

@@ -98,7 +98,7 @@ pub(crate) fn decode_untyped(body: &[u8], code_page: Option<CodePage>) -> Result
 }
 
 /// Returns whether bytes have no control characters other than white space and those of an MLLP frame.
-fn is_8_bit_text(body: &[u8]) -> bool {
+pub fn is_8_bit_text(body: &[u8]) -> bool {
     body.iter().all(|byte| matches!(*byte, b'\t'..=b'\r' | hl7::END_BLOCK | b' '..))
 }
 
@@ -106,6 +106,12 @@ fn is_8_bit_text(body: &[u8]) -> bool {
 /// other scripts, every second byte is a control character.
 pub fn is_utf8_text(body: &[u8]) -> bool {
     is_8_bit_text(body) && str::from_utf8(body).is_ok()
+}
+
+/// Returns whether a body reads as text in UTF-8, and cannot be UTF-16 that does so by chance, as `田中` does.
+pub fn is_evidently_utf8(body: &[u8]) -> bool {
+    const LONGEST_AMBIGUOUS: usize = 32;
+    (body.len() % 2 == 1 || body.len() > LONGEST_AMBIGUOUS) && is_utf8_text(body)
 }
 
 /// Returns whether the first bytes are those of a text, whatever follows.
