@@ -52,7 +52,7 @@ pub use options::{JsonShape, ReadOptions, WriteFormat, WriteOptions};
 pub use original_text::OriginalText;
 pub use reading::{read, read_with};
 pub use schema::{InvalidSchema, Schema, SchemaBody, SchemaMismatch};
-pub use text::{is_8_bit_text, is_evidently_utf8, is_utf8_text};
+pub use text::evidence::{is_evidently_utf8, is_evidently_utf16, is_utf8_text};
 pub use transcoding::transcode;
 pub use wcf::writer::*;
 pub use writing::{write, write_declared, write_with};

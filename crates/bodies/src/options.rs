@@ -39,6 +39,13 @@ pub enum WriteFormat {
     Wcf(WcfOptions),
 }
 
+impl WriteFormat {
+    /// Returns whether the format holds a text, and not the values of JSON.
+    pub const fn is_string(&self) -> bool {
+        matches!(self, Self::Basic(TargetFormat::ActiveXString | TargetFormat::XmlString) | Self::BinaryString)
+    }
+}
+
 /// The settings of [`write_with`](crate::write_with).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

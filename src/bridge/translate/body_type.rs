@@ -10,6 +10,9 @@ use crate::bridge::routes::RouteEntry;
 /// The header with the action of a WCF call.
 pub(super) const SOAP_ACTION: &str = "msmq-soap-action";
 pub(super) const BODY_TYPE: &str = "msmq-body-type";
+/// The header with the CRC-32 of an unconverted text. It shows whether a program that has copied the properties of a
+/// message has replaced its body.
+pub(super) const BODY_CRC: &str = "msmq-body-crc";
 /// The header with the original format of a converted body.
 pub(super) const BODY_FORM: &str = "msmq-body-form";
 /// The header with the encoding that a converted text had.

@@ -45,8 +45,11 @@ pub(in crate::bridge) enum ConversionError {
     NotRestored,
     #[error("it is an AMQP 1.0 value such as a map, which no formatter reads; publish a string or a data section")]
     AmqpValue,
-    #[error("it reads as UTF-8, but has the content type of a request in UTF-16; publish it with its own content type")]
-    AmbiguousText,
+    #[error(
+        "it can be UTF-8 or UTF-16, and may have copied its content type from a request; for UTF-8, set to.body = \
+         \"activex-string\", and for UTF-16, set to.body_policy = \"pass\""
+    )]
+    Ambiguous,
     #[error("the conversion was aborted")]
     Aborted,
 }

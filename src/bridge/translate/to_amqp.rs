@@ -3,7 +3,7 @@ use std::time::Duration;
 use connector_api::{Address, Body, GROUP_ID, Headers, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
 
 use super::addressing::RESPONSE_ADDRESS;
-use super::body_type::{body_headers, content_type};
+use super::body_type::{BODY_CRC, BSTR, LPSTR, LPWSTR, body_headers, content_type};
 use super::frameworks::{self, BodyState};
 use super::{ConversionResult, deadline, ids, signed_headers};
 use crate::bridge::encryption::reencryptor::Resealed;
@@ -204,7 +204,12 @@ pub(in crate::bridge) fn forwarded(
     };
     let (content_type, content_encoding) = match &body {
         Body::Clear(_) if is_jwe => (JOSE.to_owned(), None),
-        Body::Clear(plaintext) => content_type(route, properties.body_type, Some(plaintext), conversion),
+        Body::Clear(plaintext) => {
+            if matches!(properties.body_type, BSTR | LPSTR | LPWSTR) && conversion.body().is_none() {
+                headers.set(BODY_CRC, Value::Int(crc32fast::hash(plaintext).into()));
+            }
+            content_type(route, properties.body_type, Some(plaintext), conversion)
+        }
         Body::Sealed { .. } => content_type(route, properties.body_type, None, conversion),
     };
     let mut amqp = Message {

@@ -4,12 +4,14 @@
 use bytes::Bytes;
 use connector_api::{IncomingMessage, Value, amqp10};
 use msmq_bodies::{
-    BodyEncodeError, BodyFormat, Charset, CodePage, OriginalText, Schema, WriteFormat, WriteOptions, is_8_bit_text,
-    is_evidently_utf8, is_utf8_text, is_xml, transcode,
+    BodyEncodeError, BodyFormat, Charset, CodePage, OriginalText, Schema, WriteFormat, WriteOptions, is_evidently_utf8,
+    is_evidently_utf16, is_utf8_text, is_xml, transcode,
 };
 
-use super::addressing::{SOURCE_MACHINE, destination, is_reply};
-use super::body_type::{BODY_FORM, BODY_ORIGINAL, BODY_TYPE, BSTR, LPSTR, LPWSTR, SOAP_ACTION, TEXT, media_type};
+use super::addressing::{destination, is_reply};
+use super::body_type::{
+    BODY_CRC, BODY_FORM, BODY_ORIGINAL, BODY_TYPE, BSTR, LPSTR, LPWSTR, SOAP_ACTION, TEXT, media_type,
+};
 use super::conversion::{ConversionError, JSON, by_size};
 use super::ids::message_id;
 use super::signed_headers::text;
@@ -52,7 +54,7 @@ pub(in crate::bridge) async fn for_windows(
     let is_opaque = config.protection == Protection::Transparent || config.to.pack.is_some();
     match (named_type(incoming, config, settings.code_page), original_text(incoming, config)) {
         (Some(body_type @ (LPSTR | BSTR | LPWSTR)), _) if !is_opaque => {
-            encode(incoming, config, body_type, settings.code_page, cpu_pool).await
+            encode(incoming, body_type, settings.code_page, cpu_pool).await
         }
         (None, Some(original)) => restore(incoming, original, cpu_pool).await.map(Some),
         (_, None) if is_converted(incoming, config) => Err(ConversionError::NotRestored),
@@ -67,7 +69,7 @@ async fn write_by_schema(
     format: WriteFormat,
     cpu_pool: &CpuPool,
 ) -> Result<IncomingMessage, ConversionError> {
-    let (body, charset) = (limited(incoming)?, charset(incoming, &route.config)?);
+    let (body, charset) = (limited(incoming)?, charset(incoming, true)?);
     let in_headers = CLASS_HEADERS.iter().filter_map(|name| text(&incoming.headers, name));
     let names: Vec<_> = in_headers.chain(incoming.kind.as_deref()).map(str::to_owned).collect();
     let written = by_size(body.len(), cpu_pool, move || match &format {
@@ -96,8 +98,12 @@ async fn write(
     mut options: WriteOptions,
     cpu_pool: &CpuPool,
 ) -> Result<IncomingMessage, ConversionError> {
-    let (body, media_type) = (limited(incoming)?, media_type(incoming).unwrap_or_default().to_owned());
-    options.content_encoding = charset(incoming, route)?.map(|charset| charset.name().to_owned());
+    let (mut body, media_type) = (limited(incoming)?, media_type(incoming).unwrap_or_default().to_owned());
+    // A route with `"json"` has put a string from Windows in quotes.
+    if options.format.is_string() && media_type == JSON && is_converted(incoming, route) {
+        body = serde_json::from_slice::<String>(&body).map_or(body, Bytes::from);
+    }
+    options.content_encoding = charset(incoming, true)?.map(|charset| charset.name().to_owned());
     let written =
         by_size(body.len(), cpu_pool, move || msmq_bodies::write_with(&body, &media_type, &options)).await??;
     Ok(with_body(incoming, written.body, written.body_type, written.content_type.to_owned(), None))
@@ -115,16 +121,22 @@ fn type_in_header(incoming: &IncomingMessage) -> Option<u32> {
     integer(&incoming.headers, BODY_TYPE).ok().flatten()
 }
 
+/// Returns whether a delivery still has the text that the bridge has published with its headers, if they show that.
+fn is_unchanged(incoming: &IncomingMessage) -> Option<bool> {
+    Some(integer(&incoming.headers, BODY_CRC).ok()?? == crc32fast::hash(&incoming.body))
+}
+
 /// Returns the charset that a delivery declares, unless its bytes contradict the properties that it has copied.
-fn charset(incoming: &IncomingMessage, route: &ReturnRoute) -> Result<Option<Charset>, ConversionError> {
-    let IncomingMessage { content_type, content_encoding, headers, body, .. } = incoming;
-    let may_be_copied = || headers.get(SOURCE_MACHINE).is_some() && !is_forwarded(incoming, route);
-    let is_ambiguous = || !body.is_empty() && is_utf8_text(body) && may_be_copied();
-    let wide = Some(Charset::UTF_16LE);
+/// `expects_utf8` says that the route converts bodies, so that its publishers have no reason to write UTF-16.
+fn charset(incoming: &IncomingMessage, expects_utf8: bool) -> Result<Option<Charset>, ConversionError> {
+    let IncomingMessage { content_type, content_encoding, body, .. } = incoming;
+    let is_string = || matches!(type_in_header(incoming), Some(BSTR | LPWSTR)) && is_unchanged(incoming) == Some(true);
     match Charset::declared(content_type.as_deref(), content_encoding.as_deref()).map_err(BodyEncodeError::from)? {
-        declared if declared == wide && is_evidently_utf8(body) => Ok(Some(Charset::UTF_8)),
-        declared if declared == wide && is_ambiguous() => Err(ConversionError::AmbiguousText),
-        None if matches!(type_in_header(incoming), Some(BSTR | LPWSTR)) && !is_8_bit_text(body) => Ok(wide),
+        Some(declared) if declared.is_wide() && is_evidently_utf8(body) => Ok(Some(Charset::UTF_8)),
+        Some(declared) if is_unchanged(incoming) == Some(false) && !body.is_empty() && is_utf8_text(body) => {
+            if declared.is_wide() && !expects_utf8 { Err(ConversionError::Ambiguous) } else { Ok(Some(Charset::UTF_8)) }
+        }
+        None if is_evidently_utf16(body) || is_string() && !is_evidently_utf8(body) => Ok(Some(Charset::UTF_16LE)),
         declared => Ok(declared),
     }
 }
@@ -132,26 +144,22 @@ fn charset(incoming: &IncomingMessage, route: &ReturnRoute) -> Result<Option<Cha
 /// Encodes a text as `body_type` demands, if it evidently has another encoding.
 async fn encode(
     incoming: &IncomingMessage,
-    route: &ReturnRoute,
     body_type: u32,
     code_page: Option<CodePage>,
     cpu_pool: &CpuPool,
 ) -> Result<Option<IncomingMessage>, ConversionError> {
-    // The bridge publishes the body types of UTF-16 in neither way.
-    let is_replaced =
-        incoming.content_encoding.is_some() || media_type(incoming) == Some(TEXT) && is_evidently_utf8(&incoming.body);
-    if type_in_header(incoming) == Some(body_type)
-        && is_forwarded(incoming, route)
-        && (body_type == LPSTR || !is_replaced)
-    {
+    let is_from_msmq = || message_id(incoming).is_some() && incoming.content_encoding.is_none();
+    if type_in_header(incoming) == Some(body_type) && is_unchanged(incoming).unwrap_or_else(is_from_msmq) {
         return Ok(None);
     }
-    let is_utf8 =
-        || if body_type == LPSTR { str::from_utf8(&incoming.body).is_ok() } else { is_utf8_text(&incoming.body) };
     let mut body = limited(incoming)?;
-    if let Some(charset) = charset(incoming, route)?.or_else(|| is_utf8().then_some(Charset::UTF_8)) {
-        let encode =
-            move || transcode(&body, charset, body_type, code_page).map(|encoded| Bytes::from(encoded.into_owned()));
+    let is_utf8 = || match body_type {
+        LPSTR => str::from_utf8(&body).is_ok(),
+        // UTF-16 has an even size.
+        _ => is_utf8_text(&body) || body.len() % 2 == 1,
+    };
+    if let Some(charset) = charset(incoming, false)?.or_else(|| is_utf8().then_some(Charset::UTF_8)) {
+        let encode = move || transcode(&body, charset, body_type, code_page).map(|it| Bytes::from(it.into_owned()));
         body = by_size(incoming.body.len(), cpu_pool, encode).await?.map_err(ConversionError::CodePage)?;
     }
     let target = match (body_type, code_page) {
@@ -168,7 +176,7 @@ fn original_text(incoming: &IncomingMessage, route: &ReturnRoute) -> Option<Orig
     let original = OriginalText::parse(text(&incoming.headers, BODY_ORIGINAL)?)?;
     // A service may have copied the header to a body of another kind.
     let is_text = message_id(incoming).is_some() || incoming.content_type.as_deref() == Some(TEXT);
-    let may_be_utf8 = charset(incoming, route).is_ok_and(|charset| charset.is_none_or(|it| it == Charset::UTF_8));
+    let may_be_utf8 = charset(incoming, true).is_ok_and(|charset| charset.is_none_or(|it| it == Charset::UTF_8));
     let is_utf8 = may_be_utf8 && str::from_utf8(&incoming.body).is_ok();
     let original = if is_forwarded(incoming, route) { original } else { original.unframed() };
     (is_text && is_utf8 && route.protection != Protection::Transparent).then_some(original)

@@ -180,7 +180,8 @@ async fn utf8_gets_the_encoding_of_the_body_type_that_a_key_or_the_header_names(
     let request = converted("", &utf16("Tee"), 8).await;
     let with_all_properties = |body: &[u8]| reply_to(&request, published(body, "text/plain; charset=utf-16le", None));
     let long = "an answer with an even length: 34.";
-    let (wide_long, wide_ok) = (utf16(long), utf16("OK"));
+    let [wide_long, wide_ok, wide_json, wide_barcode] = [long, "OK", "[12]", "01\x1d10A"].map(utf16);
+    let ambiguous = converted("", &name, 8).await;
     let cases = vec![
         (reply_to(&request, published(CHEESE, "text/plain", None)), &wide[..], 8),
         (reply_to(&request, published(CHEESE, "application/json", Some("utf-8"))), &wide, 8),
@@ -192,18 +193,27 @@ async fn utf8_gets_the_encoding_of_the_body_type_that_a_key_or_the_header_names(
         (IncomingMessage { body: CHEESE.into(), ..request.clone() }, &wide, 8),
         // `XmlMessageFormatter` writes UTF-8, whatever body type a program sets.
         (converted("", ORDER, 8).await, ORDER, 8),
+        (with_all_properties(b"[12]"), &wide_json, 8),
+        (reply_to(&request, published(b"01\x1d10A", "text/plain", None)), &wide_barcode, 8),
         // These bytes are also valid UTF-8.
-        (converted("", &name, 8).await, &name, 8),
+        (ambiguous.clone(), &name, 8),
+        (reply_to(&ambiguous, published(&name, "text/plain; charset=utf-16le", None)), &name, 8),
+        (reply_to(&ambiguous, IncomingMessage { content_type: None, ..ambiguous.clone() }), &name, 8),
     ];
     assert_sent("", cases).await;
-    assert_fail("", vec![with_all_properties(b"OK")], "publish it with its own content type").await;
+    let short = [with_all_properties(b"OK"), IncomingMessage { body: "OK".into(), ..request.clone() }];
+    assert_fail("", short.to_vec(), "it can be UTF-8 or UTF-16").await;
+    assert_sent("body = 'activex-string'", short.map(|delivery| (delivery, &wide_ok[..], 8)).into()).await;
+    assert_sent("body_policy = 'pass'", vec![(with_all_properties(&name), &name, 8)]).await;
     let cases = vec![
         (published(CHEESE, "text/plain", None), &wide[..], 8),
         (published(b"K\xe4se", "text/plain", Some("ISO-8859-1")), &wide, 8),
         (published(&name, "text/plain; charset=utf-16le", None), &name, 8),
+        (published(&wide_ok, "application/data", None), &wide_ok, 8),
     ];
     assert_sent("body_type = 'bstr'", cases.clone()).await;
     assert_sent("body = 'activex-string'", cases).await;
+    assert_fail("body_type = 'bstr'", vec![published(b"K\xe4se!", "text/plain", None)], "not valid UTF-8").await;
     assert_fail("body_type = 'bstr'", vec![published(b"\x1f\x8b", "text/plain", Some("gzip"))], "compressed").await;
 }
 
@@ -258,6 +268,12 @@ async fn the_code_page_applies_in_both_directions() {
         (published(TEA, "application/json", None), TEA, 0),
     ];
     assert_sent("code_page = 1251", cases).await;
+    // A service replies in UTF-8 with all properties of the request, whose content type may name the code page.
+    for request in [NATIVE, b"tea"] {
+        let reply = IncomingMessage { body: "Да".into(), ..converted("code_page = 1251", request, 30).await };
+        assert_sent("code_page = 1251", vec![(reply.clone(), b"\xc4\xe0", 30)]).await;
+        assert_fail("", vec![reply], "to.code_page").await;
+    }
     assert_eq!(received("body = 'text'\ncode_page = 'windows-1251'", NATIVE, 30).await.body.bytes(), TEA);
 }
 
@@ -429,6 +445,7 @@ async fn a_converted_message_fails_on_a_route_that_does_not_convert_it_back() {
     }
     let xml = sent("body = 'xml'", vec![json.clone()]).await.remove(0).properties.body;
     assert!(xml.ends_with(ORDER));
+    assert_sent("body = 'activex-string'", vec![(deliveries[2].clone(), &utf16("Käse"), 8)]).await;
     assert_sent("body_policy = 'pass'", vec![(json.clone(), JSON, 0)]).await;
 
     let mut echo = json.clone();

@@ -7,7 +7,7 @@ use encoding_rs::{BIG5, EUC_KR, Encoding, GB18030, ISO_2022_JP, UTF_8};
 use crate::charset;
 
 pub(super) const START_BLOCK: u8 = 0x0b;
-pub(super) const END_BLOCK: u8 = 0x1c;
+const END_BLOCK: u8 = 0x1c;
 
 /// Where a text has its MLLP frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! Finds the encoding of a text from MSMQ, and decodes it without its byte order mark, trailing NULs and MLLP frame.
 
+pub(crate) mod evidence;
 mod hl7;
 
 use std::borrow::Cow;
@@ -7,6 +8,7 @@ use std::borrow::Cow;
 use encoding_rs::{Encoding, ISO_2022_JP, UTF_8, UTF_16BE, UTF_16LE};
 use serde::de::IgnoredAny;
 
+use self::evidence::is_8_bit_text;
 pub(crate) use self::hl7::MllpFrame;
 use crate::decode_error::{BodyDecodeError, malformed, unsupported};
 use crate::xml::encoding::{declared_encoding, has_declaration};
@@ -95,23 +97,6 @@ pub(crate) fn decode_untyped(body: &[u8], code_page: Option<CodePage>) -> Result
             decode(body, UTF_8).or_else(|why| if is_8_bit_text(body) { unsupported(NO_CODE_PAGE) } else { Err(why) })
         }
     }
-}
-
-/// Returns whether bytes have no control characters other than white space and those of an MLLP frame.
-pub fn is_8_bit_text(body: &[u8]) -> bool {
-    body.iter().all(|byte| matches!(*byte, b'\t'..=b'\r' | hl7::END_BLOCK | b' '..))
-}
-
-/// Returns whether a body reads as text in UTF-8. Of UTF-16, only a few words in an Asian script can do that: in the
-/// other scripts, every second byte is a control character.
-pub fn is_utf8_text(body: &[u8]) -> bool {
-    is_8_bit_text(body) && str::from_utf8(body).is_ok()
-}
-
-/// Returns whether a body reads as text in UTF-8, and cannot be UTF-16 that does so by chance, as `田中` does.
-pub fn is_evidently_utf8(body: &[u8]) -> bool {
-    const LONGEST_AMBIGUOUS: usize = 32;
-    (body.len() % 2 == 1 || body.len() > LONGEST_AMBIGUOUS) && is_utf8_text(body)
 }
 
 /// Returns whether the first bytes are those of a text, whatever follows.

@@ -398,6 +398,7 @@ pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
 fn origin(header: &str) -> &'static str {
     match header {
         "msmq-body-type" => "the type of the body",
+        "msmq-body-crc" => "the checksum of the text",
         "msmq-body-form" => "the body format before to.body; here the usual one for the body type",
         "msmq-body-original" => "the encoding of the text before to.body",
         "msmq-body-unread" => "why to.body can't convert such a body",
