@@ -209,6 +209,8 @@ fn a_reload_ends_a_pause_also_if_it_restarts_the_route() {
         for host in [0, 1, 1] {
             world.hosts[host].start();
             world.tick_until("it has the message", |world| world.ready() == 0);
+            // Until then, the ledger may lack the message, and the second bridge would store it.
+            world.tick_until("Windows has it", |world| !world.windows.state().accepted.is_empty());
             world.pass(2);
             world.kill(host);
             world.tick_until("the message is back", |world| world.ready() == 1);

@@ -1,6 +1,6 @@
 //! Checks the manual's examples against the code.
 
-use msmq_bodies::{OutputFormat, TargetFormat, read, write};
+use msmq_bodies::{DecodedBody, OutputFormat, TargetFormat, read, write};
 use test_support::body_encoders::{datagram, envelope, utf16};
 
 use crate::common::fixtures::fixtures;
@@ -34,8 +34,10 @@ fn the_examples_towards_amqp_are_true() {
         let [_, example, form, text, json] = row.try_into().unwrap();
         let (body, body_type) = sent(example);
         for (wanted, expected) in [(OutputFormat::Text, text), (OutputFormat::Json, json)] {
-            let Ok(read) = read(&body, body_type, wanted) else {
-                assert_eq!(expected, "unread", "{example}");
+            // A route with "json" lets nothing else pass.
+            let fits = |read: &DecodedBody| wanted == OutputFormat::Text || read.content_type == "application/json";
+            let Some(read) = read(&body, body_type, wanted).ok().filter(fits) else {
+                assert_eq!(expected, "fails", "{example}");
                 continue;
             };
             assert_eq!(String::from_utf8_lossy(&read.body), expected);

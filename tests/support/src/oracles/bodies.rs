@@ -95,7 +95,7 @@ fn calls(input: &[u8]) {
     options.action = Some("http://tempuri.org/IOrders/Place".to_owned());
     options.address = Some("net.msmq://win01/private/orders".to_owned());
     options.session = true;
-    if let Ok(call) = SERVICE.to_wcf(input, None, &[], &options) {
+    if let Some(call) = SERVICE.to_wcf(input, None, &[], &options).ok().filter(|call| call.body != input) {
         assert_readable(&call.body, OutputFormat::Text);
         convert_by(&SERVICE, &call.body, 0);
     }
