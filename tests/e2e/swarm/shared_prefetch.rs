@@ -15,15 +15,27 @@ impl World<'_> {
     /// Lets Windows read two windows and acknowledge them late.
     fn begin_backlog(&mut self) {
         self.windows.state().order_acks = OrderAckMode::Timer;
+        // A paused receiver reads no session acknowledgments, so final acknowledgments would fill its window and hold up
+        // the order acknowledgment behind them.
+        self.windows.state().keeps_messages = true;
         self.windows.state().allowance = Some(2 * PREFETCH as u32);
         self.hosts[0].start();
         self.tick_until("they arrive", |world| world.arrived() == 2 * PREFETCH);
         self.pass(3);
     }
 
-    /// Returns how many of the route's messages RabbitMQ has handed out, apart from the first `finished`.
-    fn open_deliveries(&mut self, finished: usize) -> usize {
-        self.routes[0].messages.len() - finished - self.ready() as usize
+    fn end_backlog(&self) {
+        let mut windows = self.windows.state();
+        (windows.allowance, windows.keeps_messages) = (None, false);
+        windows.read_kept();
+    }
+
+    /// Asserts that the bridge takes exactly one window beyond the two that Windows has read.
+    fn assert_holds_third_window(&mut self) {
+        let left = self.routes[0].messages.len() - 3 * PREFETCH;
+        self.tick_until("it has taken them", |world| world.ready() as usize <= left);
+        self.pass(3);
+        assert_eq!(self.ready() as usize, left);
     }
 
     /// Appends the note with which version 0.6 raises the prefetch.
@@ -60,7 +72,7 @@ fn clean_restarts_in_a_slow_backlog_stay_below_a_delivery_limit_of_three() {
             world.restart(0);
             world.pass(5);
         }
-        world.windows.state().allowance = None;
+        world.end_backlog();
         Ok(())
     });
 }
@@ -72,9 +84,8 @@ fn messages_that_grow_in_a_backlog_stay_in_their_queue() {
         world.send_small(2 * PREFETCH);
         world.send(0, vec![(4000, Kind::Ordinary); 2 * PREFETCH]);
         world.begin_backlog();
-        world.tick_until("it has taken them", |world| world.open_deliveries(2 * PREFETCH) >= PREFETCH);
-        assert_eq!(world.open_deliveries(2 * PREFETCH), PREFETCH);
-        world.windows.state().allowance = None;
+        world.assert_holds_third_window();
+        world.end_backlog();
         Ok(())
     });
 }
@@ -86,9 +97,8 @@ fn a_bridge_ignores_the_prefetch_that_its_ledger_names() {
         world.name_prefetch(6000);
         world.send_small(4 * PREFETCH);
         world.begin_backlog();
-        world.tick_until("it has taken them", |world| world.open_deliveries(2 * PREFETCH) >= PREFETCH);
-        assert_eq!(world.open_deliveries(2 * PREFETCH), PREFETCH);
-        world.windows.state().allowance = None;
+        world.assert_holds_third_window();
+        world.end_backlog();
         Ok(())
     });
 }
