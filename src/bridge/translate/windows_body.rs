@@ -195,14 +195,14 @@ async fn restore(
 /// Returns whether a delivery has the body that a route from MSMQ has converted, or an edit of it.
 fn is_converted(incoming: &IncomingMessage, route: &ReturnRoute) -> bool {
     let Some(form) = text(&incoming.headers, BODY_FORM) else { return false };
+    let body = &incoming.body;
     // Some programs forward a message without its id. A reply has a correlation id, and a reader of its own.
     let is_same_json =
         media_type(incoming) == Some(JSON) && incoming.correlation_id.is_none() && !is_reply(incoming, route);
-    let is_xml_again = form == BodyFormat::Xml.name() && is_xml(&incoming.body) && media_type(incoming) != Some(TEXT);
-    (is_forwarded(incoming, route) || is_same_json)
-        && type_in_header(incoming).is_none()
-        && is_utf8_text(&incoming.body)
-        && !is_xml_again
+    let is_xml_again = form == BodyFormat::Xml.name() && is_xml(body) && media_type(incoming) != Some(TEXT);
+    // A converted string can have control characters, such as the STX and ETX of a laboratory instrument.
+    let is_text = is_utf8_text(body) || incoming.content_type.as_deref() == Some(TEXT) && str::from_utf8(body).is_ok();
+    (is_forwarded(incoming, route) || is_same_json) && type_in_header(incoming).is_none() && is_text && !is_xml_again
 }
 
 /// Returns whether a delivery is a message from MSMQ, and not a reply that has copied all its properties.

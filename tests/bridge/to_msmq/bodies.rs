@@ -430,6 +430,7 @@ async fn our_own_text_returns_in_the_encoding_that_it_had() {
 #[tokio::test]
 async fn a_converted_message_fails_on_a_route_that_does_not_convert_it_back() {
     const BINARY: &[u8] = b"\0\x01\0\0\0\xff\xff\xff\xff\x01\0\0\0\0\0\0\0\x06\x01\0\0\0\x05K\xc3\xa4se\x0b";
+    const FRAMED: &[u8] = b"\0\x01\0\0\0\xff\xff\xff\xff\x01\0\0\0\0\0\0\0\x06\x01\0\0\0\x06\x02R|42\x03\x0b";
     const JSON: &[u8] = r#"{"Order":{"Item":"Käse"}}"#.as_bytes();
     let json = converted("body = 'json'", ORDER, 0).await;
     let deliveries = vec![
@@ -439,6 +440,7 @@ async fn a_converted_message_fails_on_a_route_that_does_not_convert_it_back() {
         converted("body = 'text'", b"<string>&lt;a/></string>", 0).await,
         converted("body = 'text'", BINARY, 768).await,
         converted("body = 'text'", &[7, 0, 0, 0], 3).await,
+        converted("body = 'text'", FRAMED, 768).await,
     ];
     for to in ["", "pack = 'nservicebus'", "[security]\nmode = 'transparent'"] {
         assert_fail(to, deliveries.clone(), "set to.body").await;
