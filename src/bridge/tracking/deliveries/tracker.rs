@@ -30,6 +30,7 @@ pub(crate) use self::matching::{Admission, Evidence};
 use self::restoring::Restoring;
 pub(crate) use self::sending::{SendOutcome, SendPermission};
 use self::settling::RoundTrip;
+pub(crate) use self::settling::SettlementHold;
 pub(crate) use self::sharing::LedgerQueue;
 use super::{Attempt, Source};
 use crate::mqqb::Moment;
@@ -165,6 +166,7 @@ struct Channel {
     to_append: LedgerQueue,
     is_draining: bool,
     progress_at: Moment,
+    hold: SettlementHold,
     /// The settlements that must not reach the broker yet. `None` while they may.
     held: Option<Vec<Action>>,
     /// The last row whose delivery was settled before its order acknowledgment.
@@ -350,6 +352,7 @@ impl DeliveryTracker {
             to_append: LedgerQueue::default(),
             is_draining: false,
             progress_at: now,
+            hold: SettlementHold::AtQuota,
             held: None,
             last_received: None,
         };
@@ -363,7 +366,7 @@ impl DeliveryTracker {
 
     /// Stops sending a channel's messages.
     pub(crate) fn drain_channel(&mut self, id: ChannelId) {
-        self.hold_settlements(id, false);
+        self.hold_settlements(id, SettlementHold::Never);
         self.channels.entry(id).and_modify(|channel| channel.is_draining = true);
     }
 

@@ -181,11 +181,12 @@ impl Intake {
         io: &mut Io<'_>,
     ) {
         let event = if let Some(row) = row {
-            io.tracker.on_stored(prepared_message.number, row, io.world.now);
             if is_full {
+                io.tracker.on_full(self.consumer.as_ref().unwrap().channel());
                 self.gate.gate.on_full(io.world.scenario.has_replies.then_some(row.0), io.world.now);
                 self.consumer.as_mut().unwrap().set_full(true, io.world.now);
             }
+            io.tracker.on_stored(prepared_message.number, row, io.world.now);
             Event::Stored { count: 1, bytes: prepared_message.bytes }
         } else {
             Event::StoreFailed(prepared_message)

@@ -4,7 +4,7 @@
 //! way. So the settlements are withheld until then.
 
 use super::{Action, Consumer, PROBATION_AFTER_FULL};
-use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;
+use crate::bridge::tracking::deliveries::tracker::{DeliveryTracker, SettlementHold};
 use crate::mqqb::Moment;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,12 @@ impl<P> Consumer<P> {
 
     pub(super) fn set_flow(&mut self, flow: Flow, tracker: &mut DeliveryTracker) {
         self.flow = flow;
-        tracker.hold_settlements(self.channel, matches!(flow, Flow::Pausing | Flow::WindowArrived | Flow::Cancelling));
+        let hold = match flow {
+            Flow::Open => SettlementHold::AtQuota,
+            Flow::Pausing | Flow::WindowArrived | Flow::Cancelling => SettlementHold::Now,
+            Flow::WithoutCredit | Flow::Cancelled => SettlementHold::Never,
+        };
+        tracker.hold_settlements(self.channel, hold);
     }
 
     /// Returns when a requested stop begins to drain the channel. It lets a pause finish first: the withheld settlements

@@ -166,18 +166,21 @@ impl<'a> Burst<'a> {
         &self,
         messages: Vec<PreparedMessage<Packet>>,
     ) -> impl FnOnce(Vec<Result<StoredDelivery, StoreError>>) + Send + use<> {
-        let (route, deliveries, complete) =
-            (Arc::clone(&self.task.route), self.task.deliveries.clone(), self.complete.clone());
+        let (route, deliveries, complete, channel) =
+            (Arc::clone(&self.task.route), self.task.deliveries.clone(), self.complete.clone(), self.channel);
         move |outcomes| {
             let mut stored = StoredBurst::default();
             deliveries.with(|tracker, now| {
                 for (message, outcome) in messages.iter().zip(&outcomes) {
                     let Ok(StoredDelivery { position, is_full }) = outcome else { continue };
                     route.counters.received(message.content.kind, message.bytes);
+                    if *is_full {
+                        tracker.on_full(channel);
+                        stored.full_queues.insert(message.queue);
+                    }
                     tracker.on_stored(message.number, (message.queue, *position), now);
                     stored.count += 1;
                     stored.bytes += message.bytes;
-                    stored.full_queues.extend(is_full.then_some(message.queue));
                 }
             });
             let failures = messages

@@ -20,6 +20,15 @@ pub(super) enum RoundTrip {
     Started,
 }
 
+/// When a channel's settlements do not reach the broker. To the tracker they are then like those in transit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SettlementHold {
+    Never,
+    /// From [`DeliveryTracker::on_full`] on.
+    AtQuota,
+    Now,
+}
+
 impl Channel {
     /// A round trip is needless while an open delivery can serve as the proof.
     fn is_round_trip_due(&self) -> bool {
@@ -31,13 +40,21 @@ impl Channel {
 }
 
 impl DeliveryTracker {
-    /// While `holds`, a channel's settlements do not reach the broker. To the tracker they are like those in transit.
-    pub(crate) fn hold_settlements(&mut self, id: ChannelId, holds: bool) {
+    pub(crate) fn hold_settlements(&mut self, id: ChannelId, hold: SettlementHold) {
         let Some(channel) = self.channels.get_mut(&id) else { return };
-        if holds {
+        channel.hold = hold;
+        if hold == SettlementHold::Now {
             channel.held.get_or_insert_default();
         } else if let Some(held) = channel.held.take() {
             self.actions.extend(held.into_iter().chain([Action::WakeConsumer(id)]));
+        }
+    }
+
+    /// Notes that a channel's message has filled its queue. The consumer pauses when it learns that, and each settlement
+    /// until then would bring a further delivery.
+    pub(crate) fn on_full(&mut self, id: ChannelId) {
+        if self.channels.get(&id).is_some_and(|channel| channel.hold == SettlementHold::AtQuota) {
+            self.hold_settlements(id, SettlementHold::Now);
         }
     }
 

@@ -47,6 +47,34 @@ fn settlements_wait_until_the_consumer_is_cancelled() {
 }
 
 #[test]
+fn settlements_wait_from_the_commit_that_fills_the_quota_however_late_the_consumer_learns_of_it() {
+    let mut rig = Rig::new();
+    for _ in 0..2 {
+        let position = rig.send();
+        rig.tracker.on_full(rig.consumer.channel());
+        rig.deliver_to_windows(position);
+        assert!(rig.poll().is_none());
+        assert_eq!(rig.settlements(), (0, 0));
+        assert!(matches!(rig.set_full(true), Some(Action::Flow(FlowAction::Pause))));
+        assert_eq!(rig.settlements(), (0, 0));
+        assert!(matches!(rig.set_full(false), Some(Action::Flow(FlowAction::Resume))));
+        assert_eq!(rig.settlements(), (1, 0));
+    }
+}
+
+#[test]
+fn a_full_quota_holds_no_settlement_once_the_deliveries_have_ended() {
+    for event in [Event::Flow(Flow::WithoutCredit), Event::Flow(Flow::Cancelled), Event::Stop] {
+        let mut rig = Rig::new();
+        let position = rig.send();
+        rig.consumer.handle(event, &mut rig.tracker, rig.now);
+        rig.tracker.on_full(rig.consumer.channel());
+        rig.deliver_to_windows(position);
+        assert_eq!(rig.settlements(), (1, 0));
+    }
+}
+
+#[test]
 fn room_ends_a_pause_on_the_same_channel() {
     for (flow, before) in [(Flow::Pausing, 0), (Flow::WithoutCredit, 1)] {
         let mut rig = Rig::new();
