@@ -214,6 +214,8 @@ pub(crate) struct Consumer<P> {
     flow: Flow,
     /// Whether a quota is full.
     is_full: bool,
+    /// Whether a quota was full since the last poll. The tracker then holds the settlements until a pause has ended.
+    has_filled: bool,
     stop_requested_at: Option<Moment>,
     sharing: Option<Sharing>,
     is_in_round_trip: bool,
@@ -264,6 +266,7 @@ impl<P> Consumer<P> {
             },
             flow: Flow::Open,
             is_full: false,
+            has_filled: false,
             stop_requested_at: None,
             sharing,
             is_in_round_trip: false,

@@ -33,6 +33,7 @@ pub(crate) enum FlowAction {
 impl<P> Consumer<P> {
     /// Notes whether a quota is full.
     pub(crate) fn set_full(&mut self, is_full: bool, now: Moment) {
+        self.has_filled |= is_full;
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
             self.was_full = true;
             self.healthy_at = (!is_full).then(|| now + PROBATION_AFTER_FULL);
@@ -40,8 +41,9 @@ impl<P> Consumer<P> {
     }
 
     pub(super) fn poll_flow(&mut self, tracker: &mut DeliveryTracker) -> Option<Action<P>> {
+        let has_filled = std::mem::take(&mut self.has_filled);
         let (flow, action) = match (self.flow, self.is_full || self.stop_requested_at.is_some()) {
-            (Flow::Open, true) => (Flow::Pausing, FlowAction::Pause),
+            (Flow::Open, must_stop) if must_stop || has_filled => (Flow::Pausing, FlowAction::Pause),
             (Flow::WithoutCredit | Flow::Pausing | Flow::WindowArrived, false) => (Flow::Open, FlowAction::Resume),
             (Flow::WindowArrived, true) if self.may_cancel(tracker) => {
                 self.sharing.iter_mut().for_each(|sharing| sharing.roster.on_cancel());

@@ -63,6 +63,18 @@ fn settlements_wait_from_the_commit_that_fills_the_quota_however_late_the_consum
 }
 
 #[test]
+fn settlements_go_on_if_there_is_room_again_before_the_pause_begins() {
+    let mut rig = Rig::new();
+    let position = rig.send();
+    rig.tracker.on_full(rig.consumer.channel());
+    rig.deliver_to_windows(position);
+    rig.consumer.set_full(true, rig.now);
+    assert!(matches!(rig.set_full(false), Some(Action::Flow(FlowAction::Pause))));
+    assert!(matches!(rig.poll(), Some(Action::Flow(FlowAction::Resume))));
+    assert_eq!(rig.settlements(), (1, 0));
+}
+
+#[test]
 fn a_full_quota_holds_no_settlement_once_the_deliveries_have_ended() {
     for event in [Event::Flow(Flow::WithoutCredit), Event::Flow(Flow::Cancelled), Event::Stop] {
         let mut rig = Rig::new();
