@@ -233,11 +233,15 @@ fn a_route_that_has_had_no_delivery_reports_no_returns() {
     check(&case(1, SAFE, (0, 0), 20), |world| {
         world.stop(0);
         let other = world.client.consume_without_settling(&world.routes[0].queue());
-        for _ in 0..5 {
+        for round in 0..6 {
             world.start();
             world.tick_until("it consumes or pauses", |world| {
                 world.hosts[0].status()["return_routes"][0]["state"] != "waiting"
             });
+            // One channel lasts long enough to conclude that no redelivery is on its way.
+            if round == 2 {
+                (0..8).for_each(|_| world.pass(1));
+            }
             world.kill(0);
         }
         world.client.disconnect(&other);

@@ -26,6 +26,8 @@ pub(crate) struct History {
     pub(super) returns: u32,
     /// How many of the latest channels have ended before a delivery showed the broker's count.
     pub(super) unverified: u32,
+    /// Whether a delivery has shown that they have gone back. Otherwise `returns` only counts interrupted channels.
+    pub(super) has_seen_returns: bool,
     /// Whether the route has paused for them before.
     pub(super) has_paused: bool,
     /// Whether the disk did not take them.
@@ -78,7 +80,7 @@ impl History {
             Some(CloseReason::Lost(fault) | CloseReason::Unreachable(fault)) => &fault.redacted().reason,
             _ => "the route has restarted, or could not finish its messages",
         };
-        let cause = if self.returns.saturating_sub(self.unverified) > 1 { RETURNS } else { INTERRUPTIONS };
+        let cause = if self.has_seen_returns { RETURNS } else { INTERRUPTIONS };
         let seconds = self.pause().as_secs();
         Fault::new(FaultKind::Other, cause, "check for lost connections and restarts; the route resumes by itself")
             .because(format!("{cause} ({why}); the route resumes once its connection has lasted for {seconds} s"))
@@ -106,6 +108,7 @@ impl History {
         };
         self.returns = tally.highest_returns.saturating_add(1).max(unseen);
         self.unverified = 0;
+        self.has_seen_returns = self.has_returns() && (self.has_seen_returns || tally.deliveries > 0);
         self.was_disk_full = tally.is_disk_full || self.was_disk_full && has_redeliveries;
         if tally.deliveries > 0 {
             self.has_paused &= has_redeliveries;
@@ -119,13 +122,32 @@ impl History {
     }
 
     pub(super) const fn forget_returns(&mut self) {
-        (self.returns, self.unverified, self.was_disk_full) = (0, 0, false);
+        (self.returns, self.unverified, self.has_seen_returns, self.was_disk_full) = (0, 0, false, false);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bridge::to_msmq::consuming::consumer::Tally;
+
+    #[test]
+    fn only_a_delivery_shows_that_messages_go_back() {
+        let mut history = History::default();
+        let mut after_channel = |deliveries, highest_returns| {
+            let (before, mut tally) = (history.clone(), Tally::default());
+            (tally.deliveries, tally.highest_returns) = (deliveries, highest_returns);
+            history.on_take(false);
+            let observation = Observation { tally, has_redeliveries: highest_returns > 0, may_get_redelivery: false };
+            history.observe(&observation, &before, Duration::from_secs(3));
+            // Two further channels end at once.
+            history.on_take(false);
+            history.on_take(false);
+            history.paused(None).redacted().reason.starts_with(RETURNS)
+        };
+        let channels = [(0, 0), (0, 0), (1, 3), (0, 0), (1, 0)];
+        assert_eq!(channels.map(|(count, returns)| after_channel(count, returns)), [false, false, true, true, false]);
+    }
 
     #[test]
     fn the_pause_grows_with_the_count_of_the_broker() {
