@@ -21,6 +21,7 @@ const INTERRUPTIONS: &str = "the route keeps being interrupted before a message 
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct History {
     /// How often the messages have gone back. It includes the end of the current channel, which may be a crash.
     pub(super) returns: u32,
