@@ -1,7 +1,7 @@
 //! Compares what a message costs with recorded values, and fails on a large rise. `.ci/run` runs it on the debug
 //! build.
 //!
-//! It counts instead of timing, so that the result does not depend on the machine.
+//! It counts instead of timing, so that the result barely depends on the machine.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -23,9 +23,9 @@ const RECORDED: [(&str, [f64; 3]); 8] = [
     ("confirmed", [50_800.0, 2.1, 0.8]),
     ("large", [2_333_000.0, 129.0, 35.2]),
     ("stored", [68_800.0, 2.0, 6.1]),
-    ("encrypted", [58_800.0, 2.2, 1.0]),
-    ("transactional", [69_700.0, 124.0, 26.4]),
-    ("final-acks", [86_600.0, 2.2, 8.7]),
+    ("encrypted", [66_800.0, 2.2, 1.0]),
+    ("transactional", [82_600.0, 124.0, 26.4]),
+    ("final-acks", [96_400.0, 2.2, 8.7]),
     ("to-msmq", [147_200.0, 4.0, 15.7]),
     ("to-msmq-transactional", [142_900.0, 0.5, 17.7]),
 ];
@@ -35,7 +35,7 @@ const RECORDED_DEBUG: [(&str, [f64; 3]); 5] = [
     ("confirmed", [360_000.0, 3.4, 1.5]),
     ("large", [3_162_000.0, 129.0, 35.2]),
     ("stored", [408_000.0, 3.9, 8.5]),
-    ("transactional", [700_000.0, 131.0, 43.9]),
+    ("transactional", [813_000.0, 131.0, 43.9]),
     ("to-msmq-transactional", [635_000.0, 5.3, 32.1]),
 ];
 

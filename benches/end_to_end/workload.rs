@@ -34,8 +34,9 @@ pub(super) struct Workload {
 enum Traffic {
     /// With the body.
     Recoverable(Vec<Sender>, Bytes),
-    /// With the number of machines that have sent. Each run has new ones.
-    Transactional(Kind, usize),
+    /// With the sessions of each run, which has new machines. They stay open, because the bridge would otherwise spend
+    /// the later runs on order acknowledgments that it can't deliver.
+    Transactional(Kind, Vec<JoinSet<()>>),
     /// With the number of messages so far.
     ToMsmq(ReferenceReceiver, usize),
 }
@@ -75,8 +76,8 @@ impl Workload {
         let recoverable =
             |sender: &dyn Fn(usize) -> Sender, body| Traffic::Recoverable((0..SOURCES).map(sender).collect(), body);
         let traffic = match case {
-            "transactional" => Traffic::Transactional(Kind::Ordered, 0),
-            "final-acks" => Traffic::Transactional(Kind::Final, 0),
+            "transactional" => Traffic::Transactional(Kind::Ordered, Vec::new()),
+            "final-acks" => Traffic::Transactional(Kind::Final, Vec::new()),
             "encrypted" => recoverable(&|number| Sender::sealed(number, &bridge.public_key()), BODY.clone()),
             "large" => recoverable(&Sender::clear, vec![b'x'; LARGE].into()),
             _ => recoverable(&Sender::clear, BODY.clone()),
@@ -95,10 +96,10 @@ impl Workload {
                 senders.iter_mut().map(share).collect::<JoinSet<_>>().join_all().await;
                 queue.wait_for(messages).await;
             }
-            Traffic::Transactional(kind, used) => {
-                let machines = (*used..*used + SOURCES).map(|number| transactional::Machine::new(number, each, *kind));
-                transactional::send_all(machines.collect(), address, queue).await.shutdown().await;
-                *used += SOURCES;
+            Traffic::Transactional(kind, sessions) => {
+                let used = sessions.len() * SOURCES;
+                let machines = (used..used + SOURCES).map(|number| transactional::Machine::new(number, each, *kind));
+                sessions.push(transactional::send_all(machines.collect(), address, queue).await);
             }
             Traffic::ToMsmq(receiver, published) => {
                 back::publish_numbered(queue, *published, messages).await;
