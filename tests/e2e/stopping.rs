@@ -85,13 +85,15 @@ impl Site {
         self.windows.state().accepted.len() as u32
     }
 
-    /// Waits until Windows has a quota's worth of messages, and the broker has the others ready.
+    /// Waits until the route reports this quota as full, Windows has its worth of messages, and the broker has the others
+    /// ready. The report of the previous quota outlasts a reload, and a reload of a route that has resumed returns messages.
     fn wait_for_stop(&self, quota_mib: u32, published: u32) {
         let at_quota = (quota_mib << 20) / (BODY as u32 + 500);
+        let reason = format!("the outgoing queue is full: it has reached to.quota ({} bytes)", quota_mib << 20);
         until("the route has stopped", || {
+            let is_full = status(&self.setup)["problems"][0]["reason"] == reason;
             let ready = self.runtime.block_on(self.publisher.depth(&self.queue));
-            let cause = status(&self.setup)["problems"][0]["cause"].clone();
-            cause == "the outgoing queue is full" && self.arrived() >= at_quota && self.arrived() + ready == published
+            is_full && self.arrived() >= at_quota && self.arrived() + ready == published
         });
         assert!(self.arrived() <= (quota_mib << 20) / BODY as u32 + 1 + PREFETCH, "{} have arrived", self.arrived());
     }
