@@ -4,8 +4,8 @@ using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using Headers = System.Collections.Generic.IReadOnlyDictionary<string, object?>;
 
-// Has no reason, because a sender who can tell failures apart can decrypt captured messages.
-sealed class RefusedException : Exception;
+// Says why a message is refused. Tell your operator, and never the sender.
+sealed class RefusedException(string reason) : Exception(reason);
 
 // What the sender has signed. Use these fields, and not those of the delivery. Only version 2.0 covers Destination.
 sealed record Verified(
@@ -16,6 +16,7 @@ sealed record Verified(
 sealed class Consumer(RSA privateKey, IReadOnlyList<X509Certificate2> trusted)
 {
     const int MaxCachedKeys = 1000;
+    static readonly Dictionary<int, int> AesKeySizes = new() { [0x660E] = 16, [0x660F] = 24, [0x6610] = 32 };
 
     // The key of each source machine, least recently used first.
     readonly OrderedDictionary<Guid, (byte[] Wrapped, byte[] Key)> keys = [];
@@ -23,36 +24,55 @@ sealed class Consumer(RSA privateKey, IReadOnlyList<X509Certificate2> trusted)
     // Returns the content of a delivery, or throws RefusedException. Text and binary headers must be byte[].
     public Verified Open(Headers headers, byte[] body)
     {
+        // Every failure gets the reason of its step.
+        string reason = "it is not signed";
         try
         {
-            return DecryptAndVerify(headers, body);
+            byte[] field = Binary(headers, "msmq-signature");
+            Require(field is not []);
+
+            reason = "its certificate is not one of the trusted ones";
+            byte[] certificate = Binary(headers, "msmq-sender-cert");
+            X509Certificate2 signer = trusted.First(known => known.RawDataMemory.Span.SequenceEqual(certificate));
+
+            reason = "its hash algorithm is not SHA-1, SHA-256 or SHA-512";
+            var algorithm = Signature.Algorithms[Convert.ToInt64(headers["msmq-hash-alg"])];
+
+            reason = "its signature was not made with the key of its certificate";
+            var signature = new Signature(signer, algorithm, field);
+
+            reason = "its header msmq-signed-headers is missing or malformed";
+            var fields = new SignedFields(Binary(headers, "msmq-signed-headers"), Binary(headers, "msmq-extension"));
+
+            reason = "its label is not the signed one";
+            Require(Binary(headers, "msmq-label").SequenceEqual(Encoding.UTF8.GetBytes(fields.Label)));
+
+            if (headers.GetValueOrDefault("msmq-encrypted") is not true)
+            {
+                reason = "it does not match its signature";
+                return signature.Verify(fields, body);
+            }
+
+            reason = "it is not encrypted with AES";
+            byte[] wrapped = Binary(headers, "msmq-dest-symm-key");
+            int keySize = AesKeySizes[BinaryPrimitives.ReadInt32LittleEndian(wrapped.AsSpan(4))];
+
+            // These steps share one reason, because whoever can tell their failures apart can decrypt captured messages.
+            reason = "it is encrypted for another key, or does not match its signature";
+            bool isCached = keys.TryGetValue(fields.Source, out var cached) && cached.Wrapped.SequenceEqual(wrapped);
+            byte[] key = isCached ? cached.Key : Unwrap(wrapped, keySize);
+            (byte[] plaintext, bool isPadded) = Decrypt(key, body);
+            // Verify first: a quicker answer to bad padding would be a padding oracle.
+            Verified message = signature.Verify(fields, plaintext, ciphertext: body);
+            Require(isPadded);
+            // Cache last, so that a forged message cannot displace a good key.
+            Cache(fields.Source, wrapped, key);
+            return message;
         }
         catch (Exception error) when (error is not OutOfMemoryException)
         {
-            throw new RefusedException();
+            throw new RefusedException(reason);
         }
-    }
-
-    Verified DecryptAndVerify(Headers headers, byte[] body)
-    {
-        byte[] certificate = Binary(headers, "msmq-sender-cert");
-        X509Certificate2 signer = trusted.First(known => known.RawDataMemory.Span.SequenceEqual(certificate));
-        var fields = new SignedFields(Binary(headers, "msmq-signed-headers"));
-        Require(Binary(headers, "msmq-label").SequenceEqual(Encoding.UTF8.GetBytes(fields.Label)));
-        if (headers.GetValueOrDefault("msmq-encrypted") is not true)
-        {
-            return Verify(signer, headers, fields, body);
-        }
-        byte[] wrapped = Binary(headers, "msmq-dest-symm-key");
-        bool isCached = keys.TryGetValue(fields.Source, out var cached) && cached.Wrapped.SequenceEqual(wrapped);
-        byte[] key = isCached ? cached.Key : Unwrap(wrapped);
-        (byte[] plaintext, bool isPadded) = Decrypt(key, body);
-        // Verify first: a quicker answer to bad padding would be a padding oracle.
-        Verified message = Verify(signer, headers, fields, plaintext);
-        Require(isPadded);
-        // Cache last, so that a forged message cannot displace a good key.
-        Cache(fields.Source, wrapped, key);
-        return message;
     }
 
     void Cache(Guid source, byte[] wrapped, byte[] key)
@@ -66,16 +86,9 @@ sealed class Consumer(RSA privateKey, IReadOnlyList<X509Certificate2> trusted)
     }
 
     // Returns the AES key in a SIMPLEBLOB: a 12-byte header, then a little-endian RSA value.
-    byte[] Unwrap(byte[] wrapped)
+    byte[] Unwrap(byte[] wrapped, int size)
     {
-        int size = BinaryPrimitives.ReadInt32LittleEndian(wrapped.AsSpan(4)) switch
-        {
-            0x660E => 16,
-            0x660F => 24,
-            0x6610 => 32,
-            _ => throw new InvalidDataException(),
-        };
-        byte[] value = Reversed(wrapped[12..(12 + privateKey.KeySize / 8)]);
+        byte[] value = [.. Enumerable.Reverse(wrapped[12..(12 + privateKey.KeySize / 8)])];
         // A bad RSA value yields a random key, and so fails later like any other message (RFC 3218 2.3.2).
         byte[] substitute = RandomNumberGenerator.GetBytes(size);
         try
@@ -100,39 +113,7 @@ sealed class Consumer(RSA privateKey, IReadOnlyList<X509Certificate2> trusted)
         return (padded[..^count], CryptographicOperations.FixedTimeEquals(padded.AsSpan(^count), padding));
     }
 
-    static Verified Verify(X509Certificate2 signer, Headers headers, SignedFields fields, byte[] body)
-    {
-        using RSA key = signer.GetRSAPublicKey() ?? throw new InvalidDataException();
-        HashAlgorithmName algorithm = Convert.ToInt64(headers["msmq-hash-alg"]) switch
-        {
-            0x8004 => HashAlgorithmName.SHA1,
-            0x800C => HashAlgorithmName.SHA256,
-            0x800E => HashAlgorithmName.SHA512,
-            _ => throw new InvalidDataException(),
-        };
-        // The field may hold two signatures: 1.0 or four zero bytes, and then 2.0. Each is little-endian.
-        byte[] value = Reversed(Binary(headers, "msmq-signature"));
-        int size = key.KeySize / 8;
-        byte[][] signatures = value.Length == size ? [value] : [value[..size], value[^size..]];
-        using var prefix = IncrementalHash.CreateHash(algorithm);
-        prefix.AppendData([.. fields.CorrelationId, .. fields.AppSpecific, .. body]);
-        foreach ((string version, byte[] suffix) in fields.Suffixes(Binary(headers, "msmq-extension")))
-        {
-            using IncrementalHash hash = prefix.Clone();
-            hash.AppendData(suffix);
-            byte[] digest = hash.GetCurrentHash();
-            if (signatures.Any(signature => key.VerifyHash(digest, signature, algorithm, RSASignaturePadding.Pkcs1)))
-            {
-                string? destination = version == "2.0" ? fields.Destination : null;
-                return new(signer, version, fields.Label, body, fields.CorrelationId, fields.Response, destination);
-            }
-        }
-        throw new InvalidDataException();
-    }
-
     static byte[] Binary(Headers headers, string name) => (byte[]?)headers.GetValueOrDefault(name) ?? [];
-
-    static byte[] Reversed(byte[] value) => [.. Enumerable.Reverse(value)];
 
     static void Require(bool condition)
     {

@@ -37,10 +37,16 @@ static Task<IConnection> ConnectAsync()
     return new ConnectionFactory { Uri = new Uri(uri) }.CreateConnectionAsync();
 }
 
+// With these options, publishing waits for RabbitMQ's confirm, and throws if the queue does not exist.
+static Task<IChannel> CreateChannelAsync(IConnection connection) => connection.CreateChannelAsync(
+    new CreateChannelOptions(publisherConfirmationsEnabled: true, publisherConfirmationTrackingEnabled: true));
+
 static async Task ConsumeAsync(string queue, Consumer consumer)
 {
     await using IConnection connection = await ConnectAsync();
-    await using IChannel channel = await connection.CreateChannelAsync();
+    await using IChannel channel = await CreateChannelAsync(connection);
+    string refused = queue + ".refused";
+    await channel.QueueDeclareAsync(refused, durable: true, exclusive: false, autoDelete: false);
     await channel.BasicQosAsync(prefetchSize: 0, prefetchCount: 100, global: false);
     var subscription = new AsyncEventingBasicConsumer(channel);
     subscription.ReceivedAsync += async (_, delivery) =>
@@ -53,13 +59,15 @@ static async Task ConsumeAsync(string queue, Consumer consumer)
             Verified message = consumer.Open(headers ?? [], delivery.Body.ToArray());
             string text = Encoding.UTF8.GetString(message.Body);
             Console.WriteLine($"signature {message.Version}, label {message.Label}, body {text}");
-            await channel.BasicAckAsync(delivery.DeliveryTag, multiple: false);
         }
-        catch (RefusedException)
+        catch (RefusedException reason)
         {
-            Console.WriteLine("refused a message");
-            await channel.BasicRejectAsync(delivery.DeliveryTag, requeue: false);
+            // A reject would destroy the message unless its queue has a dead-letter exchange.
+            var properties = new BasicProperties(delivery.BasicProperties) { Persistent = true, Expiration = null, UserId = null };
+            await channel.BasicPublishAsync("", refused, mandatory: true, properties, delivery.Body);
+            Console.WriteLine($"moved a message to {refused}: {reason.Message}");
         }
+        await channel.BasicAckAsync(delivery.DeliveryTag, multiple: false);
     };
     await channel.BasicConsumeAsync(queue, autoAck: false, subscription);
     await Task.Delay(Timeout.Infinite);
@@ -68,9 +76,7 @@ static async Task ConsumeAsync(string queue, Consumer consumer)
 static async Task PublishAsync(string queue, Dictionary<string, object?> headers, byte[] body)
 {
     await using IConnection connection = await ConnectAsync();
-    // With these options, publishing waits for RabbitMQ's confirm, and throws if the queue does not exist.
-    await using IChannel channel = await connection.CreateChannelAsync(
-        new CreateChannelOptions(publisherConfirmationsEnabled: true, publisherConfirmationTrackingEnabled: true));
+    await using IChannel channel = await CreateChannelAsync(connection);
     var properties = new BasicProperties
     {
         Persistent = true,                     // becomes a recoverable message

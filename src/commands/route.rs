@@ -90,7 +90,7 @@ pub struct ExplainArgs {
     /// The body type as a number, such as 8 (text) or 0x1011 (bytes)
     #[arg(long, value_name = "NUMBER", default_value = "0", value_parser = number)]
     pub body_type: u32,
-    /// The SID of the sender. The message is not signed
+    /// The SID of the sender. The message is signed only if the queue requires that
     #[arg(long, value_name = "SID", value_parser = Sid::from_str)]
     pub sender: Option<Sid>,
     /// The GUID of the sending queue manager

@@ -1,22 +1,20 @@
 //! Warns of security settings that refuse every message, or a kind of message that the route seems to accept.
 
-use super::Settings;
 use super::route::{Authenticate, MsmqSource, Privacy, Route, SecurityMode};
 use super::strength::Hash;
+use super::{RouteOptions, Settings};
 use crate::mqqb::wire::SenderId;
 use crate::security::Groups;
 
 /// Returns the key and the text of each warning.
-pub(super) fn warnings(route: &Route, has_directory: bool) -> impl Iterator<Item = (&'static str, String)> {
+pub(super) fn warnings(
+    route: &Route,
+    options: &RouteOptions,
+    has_directory: bool,
+) -> impl Iterator<Item = (&'static str, String)> {
     let from = &route.from;
-    let unverifiable = unverifiable(route).filter(|_| from.authenticate == Authenticate::Required).map(|effect| {
-        format!(
-            "{effect}; write authenticate = \"optional\" and let the consumer verify, or use security.mode = \
-             \"non-transparent\""
-        )
-    });
     let found = [
-        ("from.authenticate", unverifiable),
+        ("to.connector", unpublishable(route, options)),
         ("from.ciphers", no_cipher(route)),
         ("from.min_hash", obsolete_hash(from)),
         ("from.senders", (!has_directory).then(|| unprovable_senders(from)).flatten()),
@@ -34,21 +32,17 @@ pub(super) fn note(config: &Settings) -> Option<&'static str> {
     )
 }
 
-/// Describes the effect of requiring signatures on a transparent route.
-pub(crate) fn unverifiable(route: &Route) -> Option<String> {
-    let effect = match (route.mode, route.from.privacy) {
-        (SecurityMode::NonTransparent, _) | (_, Privacy::None) => return None,
-        (SecurityMode::Transparent, Privacy::Required) => "the route admits nothing",
-        (SecurityMode::Transparent, Privacy::Optional) => {
-            "the route refuses every encrypted message (write privacy = \"none\" if that is intended)"
-        }
-    };
-    Some(format!("a transparent route can't verify the signature of an encrypted message, so {effect}"))
+fn unpublishable(route: &Route, options: &RouteOptions) -> Option<String> {
+    let broker = options.exposed_broker.as_ref().filter(|_| route.reseal.is_none() && must_decrypt(route))?;
+    Some(format!("every message fails, because the route decrypts it, and {broker}"))
+}
+
+fn must_decrypt(route: &Route) -> bool {
+    route.mode == SecurityMode::NonTransparent && route.from.privacy == Privacy::Required
 }
 
 fn no_cipher(route: &Route) -> Option<String> {
-    let must_decrypt = route.mode == SecurityMode::NonTransparent && route.from.privacy == Privacy::Required;
-    (must_decrypt && route.from.ciphers.iter().all(|choice| choice.cipher().is_none())).then(|| {
+    (must_decrypt(route) && route.from.ciphers.iter().all(|choice| choice.cipher().is_none())).then(|| {
         "the list has no cipher and privacy is \"required\", so the route admits nothing; add a cipher such as \"aes256\""
             .to_owned()
     })

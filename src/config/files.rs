@@ -209,8 +209,12 @@ pub(crate) fn private_key_with(
 
 /// Reads a UTF-8 text file of limited size.
 pub(crate) fn read(path: &Path) -> Result<String, FileError> {
-    let bytes = read_bytes(path, MAX_FILE_SIZE)?;
-    match String::from_utf8(bytes) {
+    read_at_most(path, MAX_FILE_SIZE)
+}
+
+/// Like [`read`], for a file that may have `most` bytes.
+pub(crate) fn read_at_most(path: &Path, most: u64) -> Result<String, FileError> {
+    match String::from_utf8(read_bytes(path, most)?) {
         // ASCII text in UTF-16 is valid UTF-8, but contains NUL bytes.
         Ok(text) if !text.contains('\0') => Ok(text),
         Ok(text) => Err(why_no_text(text.as_bytes())),

@@ -1,7 +1,5 @@
 //! Checks that a connector's URIs suit its type and its way of logging in. They may come from a file that changes.
 
-use std::net::IpAddr;
-
 use super::connector::AnyConnector;
 use super::uri_source::AmqpUri;
 
@@ -25,13 +23,11 @@ impl AnyConnector {
     pub(crate) fn check_login(&self, uri: &AmqpUri, has_entra: bool) -> Result<(), LoginError> {
         let broker = uri.broker();
         let has_login = broker.user().is_some() || broker.password().is_some();
-        let is_loopback = broker.host().eq_ignore_ascii_case("localhost")
-            || broker.host().parse().is_ok_and(|address: IpAddr| address.is_loopback());
         if uri.is_connection_string() && !self.kind().has_key("connection_string") {
             Err(LoginError::WrongType)
         } else if has_entra && has_login {
             Err(LoginError::TwoLogins)
-        } else if has_entra && !uri.is_tls() && !is_loopback {
+        } else if has_entra && !uri.is_tls() && !broker.is_loopback() {
             Err(LoginError::Unencrypted)
         } else if uri.is_connection_string() && self.password().is_none() && !has_login && !has_entra {
             Err(LoginError::NoKey)

@@ -251,7 +251,7 @@ pub(crate) fn load_for(
     }
     if let Some(main) = &main {
         warn_of_store_quota(main.process.store, &routes, path, &context);
-        warn_of_refusals(&routes, main.process.has_directory, &source_files, &context);
+        warn_of_refusals(&routes, &options, main.process.has_directory, &source_files, &context);
     }
     let problems = Problems::sorted(context.problems.take(), &source_files);
     let Some(MainFile { process, addresses, mut connectors, .. }) = main.filter(|_| problems.is_fine()) else {
@@ -421,6 +421,7 @@ fn read_routes(
         foreign: main.map(|main| &main.foreign),
         machines: main.map(|main| &main.machines),
         has_directory: main.map(|main| main.process.has_directory),
+        has_domain: main.is_some_and(|main| matches!(main.process.directory, Some(DirectoryConfig::Ldap(_)))),
     };
     let drafts: Vec<RouteDraft> = files.iter().filter_map(|file| read_route(file, surroundings, context)).collect();
     route::check_all(context, &drafts, surroundings);
@@ -505,9 +506,15 @@ fn warn_of_store_quota(store: StoreConfig, routes: &[Route], path: &Path, contex
     }
 }
 
-fn warn_of_refusals(routes: &[Route], has_directory: bool, source_files: &[PathBuf], context: &Context<'_>) {
+fn warn_of_refusals(
+    routes: &[Route],
+    options: &Options,
+    has_directory: bool,
+    source_files: &[PathBuf],
+    context: &Context<'_>,
+) {
     for route in routes {
-        for (key, text) in admissibility::warnings(route, has_directory) {
+        for (key, text) in admissibility::warnings(route, &options.route(&route.name), has_directory) {
             let file = route_file(source_files, &route.name);
             context.report(Severity::Warning, &file, None, Some(key.to_owned()), text);
         }

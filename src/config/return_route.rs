@@ -215,9 +215,9 @@ pub(super) fn read(
             from.key_error("acknowledge", format!("\"confirmed\" {why}, or write \"safe\""));
         }
     }
-    let protection = read_protection(security, mode, surroundings);
+    let (protection, permits_plaintext) = read_protection(security, mode, surroundings);
     let signs = matches!(protection, Protection::Own { sign: Some(_), .. });
-    let signing = super::SigningOptions::read(security, signs, surroundings.has_directory);
+    let signing = super::SigningOptions::read(security, signs, surroundings);
     let keep_destination = read_keep_destination(security, mode, is_transactional);
     // A load balancer must not drop all bridges while one Windows machine is off.
     let required = required.unwrap_or(!shared.is_set());
@@ -240,6 +240,8 @@ pub(super) fn read(
             is_shared: shared.is_set(),
             signing,
             keep_destination,
+            permits_plaintext,
+            journals_at_risk: !to.has("journal"),
             label,
             priority,
             ..ReturnOptions::default()
@@ -261,9 +263,13 @@ fn read_keep_destination(security: &Section<'_>, mode: SecurityMode, is_transact
     false
 }
 
-fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: RouteContext<'_>) -> Protection {
+/// The returned `bool` is true for `encrypt = "none"`.
+fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: RouteContext<'_>) -> (Protection, bool) {
     let sign = security.flag("sign").filter(|sign| sign.value);
-    let encrypt = security.choice("encrypt", &Cipher::ALL.map(|cipher| (cipher.name(), cipher)));
+    let ciphers = Cipher::ALL.map(|cipher| (cipher.name(), Some(cipher)));
+    let encrypt = security.choice("encrypt", &[&ciphers[..], &[("none", None)]].concat());
+    let permits_plaintext = encrypt.as_ref().is_some_and(|encrypt| encrypt.value.is_none());
+    let encrypt = encrypt.and_then(|encrypt| Some(encrypt.with(encrypt.value?)));
     let form = [("property", SignatureForm::Property), ("wire", SignatureForm::Wire)];
     let form = security.choice("signature_form", &form);
     if mode == SecurityMode::Transparent {
@@ -274,7 +280,7 @@ fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: Rou
                 security.error(key, line, both.to_owned());
             }
         }
-        return Protection::Transparent;
+        return (Protection::Transparent, permits_plaintext);
     }
     if let (Some(form), None) = (&form, &sign) {
         security.warning("signature_form", form.line, "has no effect without sign = true".to_owned());
@@ -282,10 +288,8 @@ fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: Rou
     if let Some(encrypt) = &encrypt {
         surroundings.need_directory(security, "encrypt", encrypt.line);
     }
-    Protection::Own {
-        sign: sign.map(|_| form.map_or(SignatureForm::default(), |form| form.value)),
-        encrypt: encrypt.map(|encrypt| encrypt.value),
-    }
+    let sign = sign.map(|_| form.map_or(SignatureForm::default(), |form| form.value));
+    (Protection::Own { sign, encrypt: encrypt.map(|encrypt| encrypt.value) }, permits_plaintext)
 }
 
 fn read_from_amqp(from: &Section<'_>, connectors: Option<&Connectors>, default_prefetch: u16) -> Option<AmqpSource> {

@@ -52,21 +52,11 @@ pub struct Route {
 
 impl Route {
     /// Returns a warning if an exchange in `[on_failure]` has a surprising effect.
-    fn refusal_warning(&self, is_pulling: bool) -> Option<&'static str> {
-        if self.refusal_exchanges().any(|name| name == self.to.exchange) {
-            return Some(
-                "this is also to.exchange, so its consumers may get raw MSMQ packets; use an exchange for \
-                 failed messages alone",
-            );
-        }
-        let reseals_clear_bodies = self.reseal.is_some() && self.from.privacy != Privacy::Required;
-        (reseals_clear_bodies && self.refusal_exchanges().next().is_some()).then_some(if is_pulling {
-            "the exchange gets packets unchanged, so unencrypted bodies reach the broker in spite of \
-             reseal_for; use a sub-queue such as \";failed\""
-        } else {
-            "the exchange gets packets unchanged, so unencrypted bodies reach the broker in spite of \
-             reseal_for; write from.privacy = \"required\""
-        })
+    fn refusal_warning(&self) -> Option<&'static str> {
+        self.refusal_exchanges().any(|name| name == self.to.exchange).then_some(
+            "this is also to.exchange, so its consumers may get raw MSMQ packets; use an exchange for failed \
+             messages alone",
+        )
     }
 
     /// Returns the exchanges that `[on_failure]` names.
@@ -339,6 +329,8 @@ pub(super) struct RouteContext<'a> {
     pub(super) machines: Option<&'a Machines>,
     /// Whether there is a section `[directory]`.
     pub(super) has_directory: Option<bool>,
+    /// Whether that is Active Directory.
+    pub(super) has_domain: bool,
 }
 
 impl RouteContext<'_> {
@@ -426,6 +418,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
             pull,
             properties,
             priority,
+            exposed_broker: connectors.zip(to.as_ref()).and_then(|(all, to)| all.exposed.get(&to.connector).cloned()),
             declare: false,
         };
         let reseal = read_reseal(&security, mode, surroundings);
@@ -435,7 +428,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         if let (Some(route), Some(_)) = (&mut route, &draft.pull) {
             source::adapt(route, root);
         }
-        if let Some(text) = route.as_ref().and_then(|route| route.refusal_warning(draft.pull.is_some())) {
+        if let Some(text) = route.as_ref().and_then(Route::refusal_warning) {
             document.context.report(
                 Severity::Warning,
                 document.path,

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::path::Path;
 
 use super::addresses::Addresses;
+use super::connector::ExposedBroker;
 use super::connector::amqp10::options::ConnectorOptions;
 use super::log_options::LogOptions;
 use super::machines::PullSource;
@@ -59,6 +60,8 @@ pub(crate) struct RouteOptions {
     pub(crate) pull: Option<PullSource>,
     pub(crate) properties: AmqpProperties,
     pub(crate) priority: Option<PriorityRule>,
+    /// Present if the route may not publish a decrypted body.
+    pub(crate) exposed_broker: Option<ExposedBroker>,
 }
 
 /// Options of a route to MSMQ.
@@ -84,6 +87,10 @@ pub(crate) struct ReturnOptions {
     pub(crate) signing: SigningOptions,
     /// `security.keep_destination`: a signed message keeps the machine name that its sender wrote.
     pub(crate) keep_destination: bool,
+    /// `security.encrypt = "none"`: a body that was once encrypted may be sent as plaintext.
+    pub(crate) permits_plaintext: bool,
+    /// A message whose signature the route may have invalidated is copied to the journal. Cleared by `to.journal = false`.
+    pub(crate) journals_at_risk: bool,
     /// `to.label`.
     pub(crate) label: Option<String>,
     pub(crate) priority: Option<PriorityRule>,
@@ -243,6 +250,7 @@ impl Default for RouteOptions {
             pull: None,
             properties: AmqpProperties::default(),
             priority: None,
+            exposed_broker: None,
         }
     }
 }
@@ -260,6 +268,7 @@ impl RouteOptions {
             ref pull,
             ref properties,
             ref priority,
+            exposed_broker: _,
         } = *self;
         let own = [
             ("on_failure.unroutable", drop_unroutable),
@@ -289,6 +298,8 @@ impl Default for ReturnOptions {
             is_shared: false,
             signing: SigningOptions::default(),
             keep_destination: false,
+            permits_plaintext: false,
+            journals_at_risk: true,
             label: None,
             priority: None,
         }
@@ -316,6 +327,8 @@ impl ReturnOptions {
             is_shared,
             signing,
             keep_destination,
+            permits_plaintext,
+            journals_at_risk: _,
             ref label,
             ref priority,
         } = *self;
@@ -325,6 +338,7 @@ impl ReturnOptions {
             ("from.acknowledge", !is_safe && !is_shared),
             ("from.ledger", ledger.is_some() && !is_shared),
             ("security.keep_destination", keep_destination),
+            ("security.encrypt", permits_plaintext),
             ("to.label", label.is_some()),
             ("to.priority", priority.is_some()),
             ("to.message_id", is_safe && !keep_message_id),

@@ -233,6 +233,8 @@ fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOptions
             ResealForm::Jwe => "as JWE",
         };
         writeln!(f, "  bodies are encrypted again for {machine}, {form}")?;
+    } else if let Some(broker) = options.exposed_broker.as_ref().filter(|_| *mode == SecurityMode::NonTransparent) {
+        writeln!(f, "  a message that was sent encrypted fails, because {broker}")?;
     }
     write_forwarding(f, route, options)
 }
@@ -346,6 +348,9 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
                 None => writeln!(f, "  {sign}, not encrypted")?,
             }
         }
+    }
+    if options.permits_plaintext {
+        writeln!(f, "  also sends as plaintext what was once encrypted")?;
     }
     if route.signs() {
         writeln!(f, "  {}", options.signing.summary())?;

@@ -12,6 +12,7 @@ use connector_api::{BrokerUri, Connector, CredentialSource, Credentials, Secret}
 use super::MakeConnector;
 use crate::config::connection_string::is_connection_string;
 use crate::config::connector::amqp10::options::ConnectorOptions;
+use crate::config::connector::is_exposed;
 use crate::config::login::{LoginError, MISPLACED_CONNECTION_STRING};
 use crate::config::{AmqpUri, AnyConnector, ConnectorConfig, Options, PasswordSource, UriSource};
 use crate::features::MissingFeature;
@@ -25,6 +26,8 @@ pub(crate) enum MakeConnectorError {
     Password(String),
     #[error("the password {MISPLACED_CONNECTION_STRING}")]
     ConnectionStringAsPassword,
+    #[error("the file of URIs now leads to {0} without TLS, which takes effect only with mqbridge reload")]
+    NewlyExposed(String),
     #[error(transparent)]
     Login(#[from] LoginError),
     #[cfg(feature = "entra")]
@@ -47,9 +50,8 @@ pub(crate) fn make(
     amqp091: MakeConnector,
 ) -> Result<Arc<dyn Connector>, MakeConnectorError> {
     let options = options.connector(name);
-    #[cfg_attr(not(feature = "amqp10"), expect(unused_variables, reason = "reading them also validates them"))]
     let uris = read_uris(&config, &options)?;
-    let source = credential_source(config.clone(), options.clone());
+    let source = credential_source(config.clone(), options.clone(), brokers(&uris).iter().any(is_exposed));
     let connector = match config {
         AnyConnector::Amqp091(config) => {
             amqp091(name, &ConnectorConfig::Amqp091(config)).map_err(MakeConnectorError::Amqp091)?
@@ -68,13 +70,17 @@ pub(crate) fn make(
 }
 
 /// Returns a callback that rereads the files of URIs and password; `None` if the connector has neither.
-fn credential_source(config: AnyConnector, options: ConnectorOptions) -> Option<CredentialSource> {
+fn credential_source(config: AnyConnector, options: ConnectorOptions, was_exposed: bool) -> Option<CredentialSource> {
     let password = config.password().cloned();
     if !matches!(config.broker().uris, UriSource::File(_)) && !matches!(password, Some(PasswordSource::File(_))) {
         return None;
     }
     let read = move || {
         let uris = brokers(&read_uris(&config, &options)?);
+        // The routes would go on publishing decrypted bodies.
+        if let Some(uri) = uris.iter().find(|uri| !was_exposed && is_exposed(uri)) {
+            return Err(MakeConnectorError::NewlyExposed(uri.endpoint()));
+        }
         Ok(Credentials::new(uris, password.as_ref().map(read_password).transpose()?))
     };
     Some(Box::new(move || read().map_err(|error: MakeConnectorError| error.to_string())))
@@ -102,4 +108,28 @@ fn read_password(source: &PasswordSource) -> Result<Secret, MakeConnectorError> 
         return Err(MakeConnectorError::ConnectionStringAsPassword);
     }
     Ok(Secret::new(password.expose()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt;
+
+    use connector_api::BrokerConfig;
+
+    use super::*;
+
+    #[test]
+    fn a_file_of_uris_cannot_drop_tls_without_a_reload() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
+        let config = AnyConnector::Amqp091(BrokerConfig::new(UriSource::File(file.path().to_owned())));
+        for (uri, was_exposed, is_used) in
+            [("amqps://rabbit2", false, true), ("amqp://rabbit2", false, false), ("amqp://rabbit2", true, true)]
+        {
+            fs::write(&file, uri).unwrap();
+            let read = credential_source(config.clone(), ConnectorOptions::default(), was_exposed).unwrap();
+            assert_eq!(read().is_ok(), is_used, "{uri} {was_exposed}");
+        }
+    }
 }

@@ -13,12 +13,22 @@ pub struct AccountState {
     pub(super) logon_hours: Option<[u8; 21]>,
 }
 
+/// What an account must be for its message to count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AccountRules {
+    /// Neither disabled nor expired. That suits a message that may have been sent long ago.
+    Active,
+    /// Also not locked out, and within its logon hours.
+    Logon,
+}
+
 impl AccountState {
-    /// Returns why the account may not log on at `now`, in Unix seconds.
-    pub(crate) fn denial(&self, now: u64) -> Option<String> {
+    /// Returns why the account breaks `rules` at `now`, in Unix seconds.
+    pub(crate) fn denial(&self, rules: AccountRules, now: u64) -> Option<String> {
         let why = match self {
             Self { is_disabled: true, .. } => "is disabled",
             Self { expires_at: Some(end), .. } if *end <= now => "has expired",
+            _ if rules == AccountRules::Active => return None,
             Self { is_locked_out: true, .. } => "is locked out",
             Self { logon_hours: Some(hours), .. } if !permits(hours, now) => "may not log on at this hour",
             _ => return None,
@@ -56,7 +66,9 @@ mod tests {
             ("2027-01-11T09:29Z", None),
             ("2027-01-11T09:30Z", Some("has expired")),
         ] {
-            assert_eq!(state.denial(time(now)), why.map(|why| format!("the sender's account alice {why}")), "{now}");
+            let expected = why.map(|why| format!("the sender's account alice {why}"));
+            assert_eq!(state.denial(AccountRules::Logon, time(now)), expected, "{now}");
+            assert_eq!(state.denial(AccountRules::Active, time(now)), expected.filter(|why| why.ends_with("expired")));
         }
     }
 }

@@ -33,6 +33,7 @@ use futures_util::future::BoxFuture;
 
 use crate::mqqb::wire::{Guid, SenderId, Sid};
 
+pub(crate) use account_state::AccountRules;
 pub use account_state::AccountState;
 pub use entries::{
     CertificateDigest, Host, Machine, MachineAddress, NoKey, NotAPathName, ParseMachineAddressError, PathName,

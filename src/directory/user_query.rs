@@ -23,8 +23,6 @@ pub(crate) enum UserDetail {
     All,
     /// The SID and the certificates.
     Certificates,
-    /// Like `Certificates`, but a user of another domain counts as unknown while that does not answer.
-    ReachableCertificates,
     /// The name, and enough groups to evaluate this list.
     Access(AccessList),
 }

@@ -166,6 +166,11 @@ impl CarriedSignature {
             _ => Some(Self { value: header?.clone(), versions: &[V2, V1, V3] }),
         }
     }
+
+    /// Returns whether it may be, or contain, a 1.0 signature.
+    pub(crate) fn may_have_version_1(&self) -> bool {
+        self.versions.contains(&SignatureVersion::V1) && !self.value.starts_with(&NO_SIGNATURE)
+    }
 }
 
 /// An unverified signature whose certificate parses, and whose key and hash algorithm satisfy the policy. Only

@@ -26,8 +26,6 @@ enum Loss {
 /// The remedy depends on the cause, so the code that logs the warning states it.
 const IN_SENTENCE: &str = "";
 const CHECK_DISK: &str = "check that the disk of state_dir works, is writable and has free space";
-const KEEP_SIGNED_FIELDS: &str = "change the route or the publisher to keep the signed value that the field \"reason\" \
-    names, and then publish again what Windows has refused";
 const REPLAY: &str = "if the message is still needed, fix what the field \"reason\" describes, and replay the message";
 pub(crate) const NO_COPY: &str = "this bridge has no copy of it -> if the message is still needed, correct that cause \
     on Windows, and let the publisher send the message again";
@@ -201,8 +199,9 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("session_closed", Loss::Nothing,
         "unacknowledged messages are sent again; if a machine keeps failing, mqbridge status shows it with the remedy"),
     ("sessions_limited", Loss::Nothing, IN_SENTENCE),
-    ("signature_at_risk", Loss::Possible, KEEP_SIGNED_FIELDS),
-    ("signature_invalidated", Loss::Possible, KEEP_SIGNED_FIELDS),
+    ("signature_at_risk", Loss::Possible,
+        "if messages are missing, take them from system$;journal, and change the route to keep the signed value that \
+         the field \"reason\" names; if they arrive, set to.journal = false"),
     ("signature_unproven", Loss::Nothing,
         "if the consumer needs a proven sender, register the sender's certificate in the directory"),
     ("signature_unread", Loss::Nothing,

@@ -117,6 +117,7 @@ const RULES: &[Rule] = &[
                 "src/bridge/from_msmq/publishing/preparation.rs",
                 "src/bridge/to_msmq/preparing/mod.rs",
                 "src/bridge/to_msmq/preparing/request.rs",
+                "src/bridge/to_msmq/preparing/sender_protection.rs",
                 "src/bridge/services/tap.rs",
             ],
         )

@@ -12,8 +12,14 @@ use crate::sources;
 /// Names of other systems that the documents mention.
 const FOREIGN: [&str; 2] = ["consumer_max_per_channel", "consumer_timeout"];
 /// Names of earlier versions, for which the changelog has an upgrade step.
-const REMOVED: [&str; 5] =
-    ["body_not_restored", "charset_undeclared", "expiry_unprotected", "prefetch_changed", "text_not_ascii"];
+const REMOVED: [&str; 6] = [
+    "body_not_restored",
+    "charset_undeclared",
+    "expiry_unprotected",
+    "prefetch_changed",
+    "signature_invalidated",
+    "text_not_ascii",
+];
 
 #[test]
 fn keys_of_the_configuration_that_are_named_exist() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use mqbridge::mqqb::wire::{Guid, SenderId};
 
 use super::forest_fixture::{CAROL, ERIKA, Forest, LARRY, STRANGER, run};
-use super::senders::{LOG, signed, verdict};
+use super::senders::{LOG, signed, unsigned, verdict};
 use crate::harness::process::{BridgeProcess, NO_BROKER, route};
 use crate::harness::setup::{Builder, Setup};
 use crate::harness::vectors::certificate;
@@ -208,4 +208,31 @@ fn the_remedy_for_a_controller_on_server_2012_r2_names_the_cipher_suites() {
     let checked = run(&forest.bridge("'ldaps://127.0.0.12'"), &["directory", "check"]);
     assert!(checked.contains("ECDHE and AES-GCM") && checked.contains("Server 2016"), "{checked}");
     assert!(forest.stop().is_empty());
+}
+
+/// The bridge is `win02` of the child domain EMEA, and gets its first public queue while that domain is away.
+#[tokio::test]
+async fn a_bridge_that_knows_that_it_is_registered_waits_for_the_access_list_of_a_new_queue() {
+    let install = |forest: &Forest, queue: &str| {
+        let builder = Builder::new().name("win02").any_port().connector("rabbit", &[NO_BROKER]).table(LOG);
+        let route = route("?", "x", "x", "", "").replace(r"private$\?", queue);
+        forest.install(builder.route("staff", &route), "'ldaps://127.0.0.1'")
+    };
+    let Some(forest) = Forest::start(&[1, 2, 3], &[1, 2, 3]) else { return };
+    let before = install(&forest, r"private$\staff");
+    let process = before.spawn();
+    // The directory's GUID is not the bridge's, so the log shows when the bridge has found its object.
+    process.wait_for_event("guid_differs");
+    assert!(process.stop().success());
+    forest.stop();
+
+    let forest = Forest::start(&[1, 3], &[1, 2, 3]).unwrap();
+    for (is_known, expected) in [(false, "admitted"), (true, "held")] {
+        let setup = install(&forest, "staff");
+        if is_known {
+            std::fs::rename(before.path().join("state"), setup.path().join("state")).unwrap();
+        }
+        let stranger = unsigned(&SenderId::Sid(STRANGER.parse().unwrap()), "staff");
+        assert_eq!(verdict(&setup.spawn(), &stranger).await, expected);
+    }
 }

@@ -6,12 +6,16 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use mqbridge::directory::published::read_public_keys;
+use mqbridge::mqqb::wire::Sid;
+use mqbridge::security::Certificate;
 use test_support::shell;
 use testkit::{Domain, PortBlock};
 
 use super::helpers::{domain, ensure_registered_certificate};
-use super::machine::{object_guid, value};
+use super::machine::{fixture, object_guid, value};
+use super::senders::KEY;
 use crate::harness::process::{BridgeProcess, eventually, mqbridge, until};
+use crate::harness::vectors::key;
 use crate::harness::virtual_host::VirtualHost;
 
 const SECRET: &str = "the invoice";
@@ -75,7 +79,15 @@ fn carry(template: &str, name: &str) -> Option<(Vec<u8>, String)> {
     until("the bridge has adopted the queue's GUID", || run(folder, &["status", "--json"]).contains(&guid));
     let host = bridge.address.to_string();
     let key = "aes256,published.pub";
-    run(folder, &["send", "--to", &queue, "--host", &host, "--body", SECRET, "--encrypt", key, "--wait-final"]);
+    let send = ["send", "--to", &queue, "--host", &host, "--body", SECRET, "--encrypt", key, "--wait-final"];
+    if template == "non-transparent" {
+        // An altered copy of a captured message cannot have a valid signature.
+        let unsigned = mqbridge(&send).current_dir(folder).output().unwrap();
+        assert!(!unsigned.status.success(), "{unsigned:?}");
+        assert_eq!(bridge.wait_for_event("message_refused")["outcome"], "unproven");
+    }
+    let sid = add_signer(&domain, folder, &format!("{name}-signer"));
+    run(folder, &[&send[..], &["--sign", "signer.pem,signer.der", "--sender", &sid]].concat());
     let body = eventually("the message is in RabbitMQ", || peek(&vhost, "invoices"));
 
     // Let the route of the trial pass the message to a consumer with the private key.
@@ -86,6 +98,17 @@ fn carry(template: &str, name: &str) -> Option<(Vec<u8>, String)> {
     let received = run(folder, &["receive", "--listen", &receiver, "--key", "consumer.pem", "--count", "1"]);
     assert!(bridge.stop().success());
     Some((body, received))
+}
+
+/// Adds a user whose key and certificate are `signer.pem` and `signer.der`, and returns its SID.
+fn add_signer(domain: &Domain, folder: &Path, name: &str) -> String {
+    let certificate = Certificate::internal(&key(KEY), name, name, 1_700_000_000, 3650, &mut rand::rng()).unwrap();
+    fs::write(folder.join("signer.der"), certificate.der()).unwrap();
+    fs::copy(fixture(&format!("{KEY}.pem")), folder.join("signer.pem")).unwrap();
+    domain.add_user(name).unwrap();
+    let dn = format!("CN={name},CN=Users,{}", Domain::BASE_DN);
+    domain.ldapmodify(&run(folder, &["directory", "add-cert", "--ldif", &dn, "signer.der"])).unwrap();
+    Sid::from_wire(value(domain, &dn, "objectSid").remove(0).into()).unwrap().to_string()
 }
 
 /// Returns the body of the queue's first message, and leaves it there.

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::{MessageClass, QueueField, SenderId, UserMessage};
+use mqbridge::security::{BodyEncryptionKey, Cipher, Provider};
 use serde_json::{Value, json};
 use test_support::machine::FakeQueueManager;
 use test_support::queued_packet::from_session;
@@ -19,7 +20,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 
 use self::Answer::{AccountState, ChildAccount, ChildEntry, ControllerPort, Entry, Groups, QueueAccess};
-use self::Fate::{Delivered, Refused};
+use self::Fate::{Delivered, Refused, Unproven};
 use super::forest_fixture::{CAROL, ERIKA, Forest, LARRY, STRANGER, guid_of, run};
 use super::machine::fixture;
 use super::senders::{KEY, LOG, sign, unsigned};
@@ -27,7 +28,7 @@ use crate::harness::bridge::send_packets;
 use crate::harness::broker::Publisher;
 use crate::harness::process::{BridgeProcess, TIMEOUT, return_route, route, status};
 use crate::harness::setup::{Builder, Setup};
-use crate::harness::vectors::certificate;
+use crate::harness::vectors::{certificate, key};
 use crate::harness::virtual_host::VirtualHost;
 
 /// Why a message may wait.
@@ -53,6 +54,8 @@ const OF_ACCOUNT: &[Answer] = &[Entry, ControllerPort, AccountState];
 const OF_MEMBER: &[Answer] = &[Entry, ControllerPort, AccountState, Groups];
 const OF_CHILD_ACCOUNT: &[Answer] = &[Entry, ChildEntry, ControllerPort, ChildAccount, AccountState];
 const OF_CHILD_MEMBER: &[Answer] = &[Entry, ChildEntry, ControllerPort, ChildAccount, AccountState, Groups];
+/// The catalog shows that an account is disabled.
+const OF_DISABLED: &[Answer] = &[Entry, ChildEntry, AccountState];
 const OF_QUEUE: &[Answer] = &[Entry, QueueAccess];
 const OF_QUEUE_MEMBER: &[Answer] = &[Entry, QueueAccess, ControllerPort, AccountState, Groups];
 
@@ -86,6 +89,8 @@ const OBSTACLES: [Obstacle; 10] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Delivered,
+    /// Delivered as not authenticated.
+    Unproven,
     Refused,
     Waits,
 }
@@ -93,7 +98,9 @@ enum Fate {
 const LOCKED: &str = "S-1-5-21-1-1-1-1002";
 const OFF_DUTY: &str = "S-1-5-21-1-1-1-1003";
 const DISABLED: &str = "S-1-5-21-2-2-2-1004";
+const EXPIRED: &str = "S-1-5-21-2-2-2-1002";
 const REQUIRED: &str = "authenticate = 'required'";
+const TRANSPARENT: &str = "[security]\nmode = 'transparent'";
 const STAFF: &str = r"senders = ['CORP\staff']";
 const CLERKS: &str = r"senders = ['EMEA\clerks']";
 const ONLY_CAROL: &str = "senders = ['S-1-5-21-1-1-1-1001']";
@@ -101,20 +108,24 @@ const ONLY_CAROL: &str = "senders = ['S-1-5-21-1-1-1-1001']";
 /// The queue, the route's settings, the sender, whether it signs, what the message needs, and its fate otherwise.
 type Incoming = (&'static str, &'static str, &'static str, bool, &'static [Answer], Fate);
 
-/// `private` and `pulled` stand for a queue of the case's own. `PUBLIC=` and `PRIVATE=` are other names of a queue.
+/// `private`, `encrypted` and `pulled` stand for a queue of the case's own. `PUBLIC=` and `PRIVATE=` are other names of a queue.
 const FROM_WINDOWS: &[Incoming] = &[
     ("private", "", ERIKA, false, &[], Delivered),
     ("private", "", LOCKED, false, &[], Delivered),
     ("private", "", CAROL, true, OF_ACCOUNT, Delivered),
     ("PRIVATE=", "", CAROL, false, &[], Delivered),
-    ("private", "[security]\nmode = 'transparent'", ERIKA, false, &[], Delivered),
+    ("private", TRANSPARENT, ERIKA, false, &[], Delivered),
     ("private", REQUIRED, CAROL, true, OF_ACCOUNT, Delivered),
     ("private", REQUIRED, LARRY, true, OF_ACCOUNT, Delivered),
     ("private", REQUIRED, ERIKA, true, OF_CHILD_ACCOUNT, Delivered),
     ("private", REQUIRED, ERIKA, false, &[], Refused),
     ("private", REQUIRED, STRANGER, true, &[Entry], Refused),
     ("private", REQUIRED, LOCKED, true, OF_ACCOUNT, Refused),
-    ("private", REQUIRED, DISABLED, true, &[Entry, ChildEntry, AccountState], Refused),
+    ("private", REQUIRED, DISABLED, true, OF_DISABLED, Refused),
+    ("encrypted", TRANSPARENT, ERIKA, false, &[], Delivered),
+    ("encrypted", TRANSPARENT, ERIKA, true, OF_CHILD_ACCOUNT, Delivered),
+    ("encrypted", TRANSPARENT, STRANGER, true, &[Entry], Refused),
+    ("encrypted", TRANSPARENT, LOCKED, true, OF_ACCOUNT, Refused),
     ("private", STAFF, CAROL, false, OF_MEMBER, Delivered),
     ("private", STAFF, LOCKED, false, OF_ACCOUNT, Refused),
     ("private", STAFF, STRANGER, false, &[Entry], Refused),
@@ -140,9 +151,13 @@ const FROM_WINDOWS: &[Incoming] = &[
     ("unlisted", REQUIRED, CAROL, true, OF_ACCOUNT, Delivered),
     ("unpublished", "in_directory = false", ERIKA, false, &[], Delivered),
     ("pulled", "", ERIKA, false, &[], Delivered),
-    ("pulled", "", ERIKA, true, &[Entry], Delivered),
-    ("pulled", REQUIRED, OFF_DUTY, true, &[Entry], Delivered),
-    ("pulled", REQUIRED, ERIKA, true, &[Entry, ChildEntry], Delivered),
+    ("pulled", "", ERIKA, true, OF_CHILD_ACCOUNT, Delivered),
+    ("pulled", "", DISABLED, true, OF_DISABLED, Unproven),
+    ("pulled", REQUIRED, OFF_DUTY, true, OF_ACCOUNT, Delivered),
+    ("pulled", REQUIRED, LOCKED, true, OF_ACCOUNT, Delivered),
+    ("pulled", REQUIRED, ERIKA, true, OF_CHILD_ACCOUNT, Delivered),
+    ("pulled", REQUIRED, DISABLED, true, OF_DISABLED, Refused),
+    ("pulled", REQUIRED, EXPIRED, true, OF_CHILD_ACCOUNT, Refused),
     ("pulled", ONLY_CAROL, CAROL, false, &[], Delivered),
     ("pulled", STAFF, OFF_DUTY, false, &[Entry, ControllerPort, Groups], Delivered),
     ("denied", REQUIRED, LOCKED, true, OF_ACCOUNT, Refused),
@@ -151,7 +166,7 @@ const FROM_WINDOWS: &[Incoming] = &[
 /// A host name that no domain has, and that the system's resolver takes for 10.1.0.24.
 const WORKGROUP: &str = "0xa.1.0.24";
 const ENCRYPT: &str = "encrypt = 'aes256'";
-const SIGN: &str = "sign = true\nsign_as = 'account'";
+const SIGN: &str = "sign = true";
 
 /// The form of the name, the machine, the route's protection, and what the message needs. `win01` is in CORP,
 /// `win02` in EMEA, and `win03` in LAB. DNS knows none of those names.
@@ -357,7 +372,7 @@ impl Site {
                 && reason.contains(self.obstacle.words)
         };
         if has_event("message_confirmed") || arrived.iter().any(has_label) {
-            Some(Delivered)
+            Some(if has_event("signature_unproven") { Unproven } else { Delivered })
         } else if has_event("message_refused") {
             Some(Refused)
         } else {
@@ -370,7 +385,7 @@ impl Site {
 fn incoming_route(number: usize, kind: &str, settings: &str) -> (String, String, String) {
     let own = format!("in{number}");
     let (name, queue, source) = match kind {
-        "private" => (own.clone(), format!(r"private$\{own}"), ""),
+        "private" | "encrypted" => (own.clone(), format!(r"private$\{own}"), ""),
         "PRIVATE=" => (own.clone(), format!(r"private$\{own}"), "private_id = 77"),
         "pulled" | "denied" => (own.clone(), format!(r"private$\{own}"), "machine = 'win09'"),
         "PUBLIC=" => ("open".to_owned(), "open".to_owned(), ""),
@@ -392,7 +407,12 @@ fn message(kind: &str, queue: &str, sender: &str, signs: bool) -> UserMessage {
         "denied" => message.properties.class = MessageClass::NACK_ACCESS_DENIED,
         _ => {}
     }
-    if signs { sign(message, &certificate("user-a-2048-internal")) } else { message }
+    let mut message = if signs { sign(message, &certificate("user-a-2048-internal")) } else { message };
+    if kind == "encrypted" {
+        let key = BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, key(KEY).public(), &mut rand::rng());
+        key.unwrap().seal(&mut message).unwrap();
+    }
+    message
 }
 
 async fn machines() -> Vec<FakeQueueManager> {

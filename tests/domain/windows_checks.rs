@@ -232,7 +232,7 @@ async fn a_receiver_accepts_what_the_guide_makes_the_bridge_sign() {
 
     let private_queue = format!(r"PRIVATE={}\0000000a", setup.windows.guid);
     for (queue, security, version) in [
-        (DIRECT, "sign_as = 'account'", "2.0"),
+        (DIRECT, "", "2.0"),
         (DIRECT, "sign_as = 'anonymous'", "2.0"),
         (DIRECT, "sign_as = 'account'\nsignature_version = '1.0'", "1.0"),
         (&setup.public_queue, "sign_as = 'account'\nencrypt = 'aes256'", "2.0"),
@@ -253,12 +253,11 @@ async fn a_receiver_accepts_what_the_guide_makes_the_bridge_sign() {
         assert_refused(&receive(domain, &message), "not a valid");
     }
 
-    // Even a registered receiver may be a bridge whose directory file knows this one only by its GUID.
-    let for_a_bridge = setup.send(DIRECT, "").await;
+    let for_a_bridge = setup.send(DIRECT, "sign_as = 'queue-manager'").await;
     let sender = for_a_bridge.security.as_ref().unwrap().sender().unwrap();
     assert_eq!(sender, SenderId::QueueManager(setup.bridge.guid().parse().unwrap()));
     let verified = setup.bridge.verify();
-    assert!(verified.code == Some(1) && verified.out.contains("set security.sign_as"), "{}", verified.out);
+    assert!(verified.out.contains("only other bridges do"), "{}", verified.out);
     // That sender alone makes Windows refuse a message.
     let mut message = setup.send(DIRECT, "sign_as = 'account'").await;
     let signature = message.security.unwrap().signature;

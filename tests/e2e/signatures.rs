@@ -138,7 +138,7 @@ fn assert_all_signatures_hold(uri: &str, protocols: [AmqpProtocol; 2], seed: u64
         assert_eq!(arrived.admin_queue(), message.admin_queue(), "seed {seed}: {case:?}");
         assert_eq!(arrived.response_queue(), message.response_queue(), "seed {seed}: {case:?}");
     }
-    assert_eq!(detour.second.count("signature_invalidated"), 0);
+    assert_eq!(detour.second.count("delivery_refused"), 0);
 }
 
 #[test]
@@ -221,20 +221,20 @@ fn over_rabbitmq(to: &str) -> BridgeChain {
 }
 
 #[test]
-fn a_1_0_signature_holds_for_another_queue_and_a_new_id_and_a_2_0_one_is_reported() {
+fn a_1_0_signature_holds_for_another_queue_and_a_new_id_and_a_2_0_one_fails_on_the_bridge() {
     let to = format!("queue = 'DIRECT=OS:win01\\private$\\elsewhere'\nmessage_id = 'new'\n{TRANSPARENT}");
     let (detour, signer) = (over_rabbitmq(&to), ReferenceSigner::new());
-    let sent = [
-        signed(&signer, asking(1), ReferenceSignatureVersion::V1),
-        signed(&signer, asking(2), ReferenceSignatureVersion::V2),
-    ];
+    let sent = [signed(&signer, asking(1), ReferenceSignatureVersion::V1)];
     let arrived = detour.carry(&sent);
     assert!(holds(&signer, &arrived[0], ReferenceSignatureVersion::V1));
     assert_eq!(arrived[0].admin_queue(), sent[0].admin_queue());
     assert_ne!(arrived[0].id().source, source());
-    assert!(!holds(&signer, &arrived[1], ReferenceSignatureVersion::V2));
-    let event = detour.second.wait_for_event("signature_invalidated");
-    assert_eq!(event["message_id"], arrived[1].id().to_string());
+    deliver(detour.first.address, &[signed(&signer, asking(2), ReferenceSignatureVersion::V2)]);
+    let event = detour.second.wait_for_event("delivery_refused");
+    assert_eq!(
+        (&event["foreign_id"], &event["kept_in"]),
+        (&asking(2).id().to_string().into(), &"system$;unsendable".into())
+    );
 }
 
 #[test]

@@ -17,7 +17,7 @@ use self::cases::{AmqpMessage, CASES, consumer_files};
 use self::csharp::Driver;
 use crate::harness::blocking_machine::BlockingMachine;
 use crate::harness::broker::{Publisher, unique};
-use crate::harness::process::{RETURNING, return_route};
+use crate::harness::process::{RETURNING, return_route, until};
 use crate::harness::sender::{encoded, runtime};
 use crate::harness::setup::Setup;
 use crate::harness::streaming_command::key_file;
@@ -34,7 +34,7 @@ const WINDOWS_KEY: &str = "qm-other-1024";
 fn the_python_consumer_accepts_only_genuine_messages_with_each_client() {
     let count = CASES.len().to_string();
     for client in ["pika", "aio-pika", "kombu"] {
-        let queue = declared(None);
+        let queue = declared();
         publish(&queue, CASES.iter().map(|case| &case.message));
         let output = output_of(script(CLIENTS).args([client, "consume", &queue, &count]).args(consumer_files()));
         assert_answers(client, &output);
@@ -42,19 +42,27 @@ fn the_python_consumer_accepts_only_genuine_messages_with_each_client() {
 }
 
 #[test]
-fn the_python_consumer_prints_what_it_accepts_and_dead_letters_the_rest() {
-    let dead = declared(None);
-    let queue = declared(Some(&dead));
-    let names = ["an untrusted certificate", "mqbridge send", "an unsigned message"];
-    publish(&queue, names.map(|name| &CASES.iter().find(|case| case.name == name).unwrap().message));
+fn the_python_consumer_prints_what_it_accepts_and_keeps_the_rest() {
+    let queue = declared();
+    let names = ["an untrusted certificate", "an unsigned message", "mqbridge send"];
+    let sent = names.map(|name| &CASES.iter().find(|case| case.name == name).unwrap().message);
+    publish(&queue, sent);
     let output = NamedTempFile::new().unwrap();
     let mut command = script(CONSUMER);
     command.arg(&queue).args(consumer_files()).stdout(output.reopen().unwrap());
     let _consumer = KillOnDrop(command.spawn().unwrap());
+    let refused = format!("{queue}.refused");
+    let expected = format!(
+        "moved a message to {refused}: its certificate is not one of the trusted ones\n\
+         moved a message to {refused}: it is not signed\nsignature 2.0, label , body secret\n"
+    );
+    until("the consumer has printed all", || fs::read_to_string(&output).unwrap() == expected);
     let uri = SharedBroker::uri().unwrap();
-    runtime().block_on(async { Publisher::connect(&uri).await.take(&dead, 2).await });
-    let expected = "refused a message\nsignature 2.0, label , body secret\nrefused a message\n";
-    assert_eq!(fs::read_to_string(output).unwrap(), expected);
+    let kept = runtime().block_on(async { Publisher::connect(&uri).await.take(&refused, 2).await });
+    for ((kept, _), sent) in kept.iter().zip(sent) {
+        let key = &kept.properties.headers().as_ref().unwrap().inner()["msmq-dest-symm-key"];
+        assert_eq!((&kept.data, key), (&sent.body, &sent.headers["msmq-dest-symm-key"]));
+    }
 }
 
 #[test]
@@ -102,14 +110,15 @@ fn assert_answers(consumer: &str, output: &str) {
     for (case, line) in CASES.iter().zip(output.lines()) {
         let result: Value = line.parse().unwrap();
         let is_cache_right = case.unwraps.is_none_or(|unwraps| result["unwrapped"] == unwraps);
-        assert!(result["answer"] == case.answer && is_cache_right, "{consumer}, {}: {line:.300}", case.name);
+        let is_right = result["answer"] == case.answer || case.answer.is_null() && result["answer"].is_string();
+        assert!(is_right && is_cache_right, "{consumer}, {}: {line:.300}", case.name);
     }
 }
 
 /// `publisher` gets the queue of a transparent route, and the other arguments of the example's command line.
 fn assert_windows_accepts(publisher: impl Fn(&str, &[&str])) {
     const SID: &str = "S-1-5-21-1-2-3-1104";
-    let queue = declared(None);
+    let queue = declared();
     let route = return_route(&queue, r"DIRECT=OS:win01\private$\orders", "", TRANSPARENT);
     let setup = Setup::with_broker(&SharedBroker::uri().unwrap(), RETURNING, &[("out", &route)]);
     let public_key = setup.path().join("win01.pub");
@@ -150,10 +159,10 @@ fn judge(message: &UserMessage) -> Value {
     output_of(script("tests/domain/judge").args(["receive", "--key", &key]).arg(packet.path())).parse().unwrap()
 }
 
-fn declared(dead_letters: Option<&str>) -> String {
+fn declared() -> String {
     let uri = SharedBroker::uri().unwrap();
     let queue = unique("example");
-    runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, dead_letters).await });
+    runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
     queue
 }
 

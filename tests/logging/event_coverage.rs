@@ -75,7 +75,6 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("body_incomplete", "tests/bridge/to_msmq/schemas.rs"),
     ("reply_unmatched", "tests/bridge/to_msmq/guid_ids.rs"),
     ("body_unwritten", "tests/e2e/bodies.rs"),
-    ("signature_invalidated", "tests/e2e/signatures.rs"),
     ("config_not_reloaded", "tests/bridge/reload/commands.rs"),
     ("change_waits_for_restart", "tests/bridge/reload/events.rs"),
     ("log_level_changed", "tests/bridge/reload/commands.rs"),

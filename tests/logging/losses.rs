@@ -24,7 +24,7 @@ fn a_loss_raises_its_alert_at_every_level_and_in_both_styles() {
         for (event, alert) in [
             ("delivery_unreadable", "message_lost"),
             ("message_not_delivered", "message_lost"),
-            ("signature_invalidated", "message_at_risk"),
+            ("signature_at_risk", "message_at_risk"),
             ("store_restored", "message_at_risk"),
             ("requester_unchecked", "message_at_risk"),
             ("keepsakes_full", "copy_lost"),

@@ -126,11 +126,12 @@ impl Site {
             self.setup.write(&format!("routes/in{index}.toml"), route(&format!("in{index}"), "", "{label}", "", &to));
         }
         for (index, security) in routes_out.iter().enumerate() {
+            let plaintext = if security.contains("encrypt") { "" } else { "encrypt = 'none'" };
             let text = return_route(
                 &self.queues[index],
                 r"DIRECT=OS:win01\private$\q",
                 "",
-                &format!("[security]\n{security}"),
+                &format!("[security]\n{security}\n{plaintext}"),
             );
             self.setup.write(&format!("routes/out{index}.toml"), text);
         }

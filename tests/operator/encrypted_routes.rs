@@ -2,7 +2,7 @@
 
 use crate::harness::key_rotation::{done, run, setup, with_directory};
 use crate::harness::process::{return_route, route};
-use crate::harness::vectors::key;
+use crate::harness::vectors::{file, key};
 
 const REQUIRED: &str = "privacy = 'required'";
 const TRANSPARENT: &str = "[security]\nmode = 'transparent'";
@@ -21,6 +21,45 @@ fn an_explained_message_is_encrypted_on_request_or_if_its_queue_requires_that() 
         let (exit, said, error) = run(&setup, &[&["route", "explain", r"private$\orders"], flags].concat());
         assert!(exit == code && said.contains(expected), "{expected}: {said}{error}");
         assert_eq!(said.contains("msmq-dest-symm-key: "), to == TRANSPARENT, "{said}");
+    }
+}
+
+#[test]
+fn an_explained_message_is_signed_if_its_queue_requires_that() {
+    const ALICE: &str = "S-1-5-21-1-2-3-1104";
+    const SIGNED: &str = "authenticate = 'required'";
+    let setup = with_directory();
+    setup.write("alice.der", file("keys/user-a-1024-internal.der"));
+    done(&setup, &["directory", "add-cert", ALICE, "alice.der", "--name", "alice", "--groups", "staff"]);
+    setup.append("[machines.win01]\nhost = '127.0.0.1'\nlogin = 'none'\n");
+    for (from, to, flags, code, expected) in [
+        ("", "", &[][..], 0, "msmq-authenticated: true"),
+        ("senders = ['staff']", "", &[], 0, "signed by a sender that the route admits"),
+        ("senders = ['staff']", "", &["--sender", ALICE], 0, "msmq-authenticated: true"),
+        ("senders = ['S-1-5-21-1-2-3-9']", "", &["--sender", ALICE], 1, "(access-denied)"),
+        ("", "", &["--sender", "S-1-5-21-1-2-3-9"], 1, "the sender is not in the directory"),
+        (REQUIRED, "", &[], 0, "msmq-was-encrypted: true"),
+        (REQUIRED, TRANSPARENT, &["--sender", ALICE], 0, "msmq-certificate-checked: true"),
+        ("machine = 'win01'", "", &[], 0, "msmq-authenticated: true"),
+    ] {
+        setup.write("routes/orders.toml", route("orders", "orders", "x", &format!("{SIGNED}\n{from}"), to));
+        let (exit, said, error) = run(&setup, &[&["route", "explain", "orders"], flags].concat());
+        assert!(exit == code && said.contains(expected), "{expected}: {said}{error}");
+    }
+}
+
+#[test]
+fn check_and_explain_say_that_a_decrypted_body_would_be_exposed() {
+    const WHY: &str = "the plaintext would cross the network to rabbit1.invalid:5672 without TLS";
+    let setup = setup("");
+    setup.append("[connectors.far]\ntype = 'amqp091'\nuris = ['amqp://rabbit1.invalid']\n");
+    for (from, to, warns, fails) in
+        [("", "", false, true), (REQUIRED, "", true, true), (REQUIRED, TRANSPARENT, false, false)]
+    {
+        setup.write("routes/orders.toml", route("orders", "orders", "x", from, to).replace("\"rabbit\"", "'far'"));
+        assert_eq!(run(&setup, &["check"]).2.contains(WHY), warns, "{from} {to}");
+        let (exit, said, _) = run(&setup, &["route", "explain", "orders", "--encrypted"]);
+        assert_eq!((exit == 1, said.contains(WHY)), (fails, fails), "{said}");
     }
 }
 

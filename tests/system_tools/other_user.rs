@@ -46,7 +46,7 @@ fn another_user_can_load_what_root_has_added_from_its_own_folder() {
 #[test]
 fn only_a_file_that_the_bridges_user_cannot_read_is_copied() {
     let Some(_) = testkit::require("network-namespaces", testkit::NetworkNamespace::new()) else { return };
-    // The owner of the bridge's state if it has any, and the owner and mode of the key file.
+    // The owner of the bridge's state, or whether only the service's user exists. Then the owner and mode of the key file.
     for (bridge, owner, mode, is_copied) in [
         ("65534:65534", "0:65534", "640", false),
         ("65534:65534", "65534:0", "600", false),
@@ -55,12 +55,21 @@ fn only_a_file_that_the_bridges_user_cannot_read_is_copied() {
         ("0:0", "0:0", "600", false),
         ("", "0:65534", "640", false),
         ("", "0:0", "600", true),
+        ("", "0:0", "640", true),
+        ("", "0:0", "644", false),
+        ("service", "1000:1000", "640", true),
+        ("service", "1000:65534", "640", false),
     ] {
         let setup = Builder::with_broker(NO_BROKER).table("[directory]\nkind = 'file'").build();
         fs::set_permissions(setup.path(), Permissions::from_mode(0o755)).unwrap();
         let script = r#"
             install -m 755 "$PROGRAM" mqbridge
-            if [ -n "$1" ]; then ./mqbridge init -c mqbridge.toml; chown -R "$1" state; fi
+            # Stands in for the machine's list of users.
+            mkdir bin
+            printf '#!/bin/sh\n[ "$2" != mqbridge ] || [ "%s" = service ] && echo 65534\n' "$1" > bin/id
+            chmod +x bin/id
+            PATH="$PWD/bin:$PATH"
+            case "$1" in *:*) ./mqbridge init -c mqbridge.toml; chown -R "$1" state; esac
             install -o "${2%:*}" -g "${2#*:}" -m "$3" "$KEY" win01.pem
             ./mqbridge directory add-machine -c mqbridge.toml c778ca24-7c5a-4060-80c0-aeee428d53ae --name win01 --key-file win01.pem
         "#;

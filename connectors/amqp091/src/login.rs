@@ -1,6 +1,5 @@
 //! Converts a broker URI to lapin's connection parameters.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use connector_api::{BrokerUri, Mechanism, Secret};
@@ -16,8 +15,7 @@ pub(crate) fn is_by_certificate(uri: &BrokerUri) -> bool {
 
 /// Returns what to do about a refused password.
 pub(crate) fn remedy(uri: &BrokerUri) -> &'static str {
-    let is_local = uri.host() == "localhost" || uri.host().parse::<IpAddr>().is_ok_and(|it| it.is_loopback());
-    if uri.user().unwrap_or(DEFAULT_LOGIN) == DEFAULT_LOGIN && !is_local {
+    if uri.user().unwrap_or(DEFAULT_LOGIN) == DEFAULT_LOGIN && !uri.is_loopback() {
         "put another user into the URI, because RabbitMQ admits guest only from its own machine"
     } else {
         "correct the user name and password"

@@ -125,6 +125,12 @@ impl BrokerUri {
         &self.host
     }
 
+    /// Returns whether the host is `localhost` or a loopback address.
+    pub fn is_loopback(&self) -> bool {
+        self.host.eq_ignore_ascii_case("localhost")
+            || self.host.parse().is_ok_and(|address: std::net::IpAddr| address.to_canonical().is_loopback())
+    }
+
     /// Returns the TCP port.
     pub const fn port(&self) -> u16 {
         self.port

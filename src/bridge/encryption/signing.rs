@@ -56,16 +56,16 @@ impl MessageSigner {
         let credentials = self.credentials()?;
         let mut security = SecurityHeader::default();
         match sign_as {
-            Some(SignAs::Account) => security.set_user(&self.account(&credentials.certificate).await?),
-            Some(SignAs::Anonymous) => {}
-            Some(SignAs::QueueManager) | None => {
+            SignAs::Account => security.set_user(&self.account(&credentials.certificate).await?),
+            SignAs::Anonymous => {}
+            SignAs::QueueManager => {
                 security.flags = QUEUE_MANAGER;
                 security.sender_id = SecurityItem::new(self.own.to_wire().to_vec().into());
             }
         }
         message.security = Some(security);
         // Only bridges accept a queue manager, and their consumers would see the empty label.
-        if matches!(sign_as, Some(SignAs::Account | SignAs::Anonymous)) {
+        if sign_as != SignAs::QueueManager {
             fill_signed_defaults(message, version);
         }
         let signed_bytes =

@@ -4,11 +4,15 @@ use crate::security::{Authenticity, SenderIdentity, SignatureVersion};
 /// The authentication result of a message at arrival. It is stored with the message, because the directory may change
 /// later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a header of the message")]
 pub struct AuthenticationFlags {
     /// The signature is valid and the certificate belongs to the sender.
     pub authenticated: bool,
     /// The signature is valid, but the certificate's owner is not verified.
     pub certificate_verified: bool,
+    /// The certificate belongs to the sender, or a trusted authority has issued it to a sender without an ID. The
+    /// signature is not verified, because a transparent route has no plaintext.
+    pub certificate_checked: bool,
     /// The version of the signature that was verified.
     pub signature: Option<SignatureVersion>,
     /// The message has a signature that could not be parsed, so nothing is verified.
@@ -21,6 +25,8 @@ impl AuthenticationFlags {
     const VERSION_SHIFT: u32 = 2;
     /// Reuses the bit: `AUTHENTICATED` never occurs without a signature version.
     const SIGNATURE_UNREAD: u8 = Self::AUTHENTICATED;
+    /// A version never occurs without a result. Version 0.7.0 does not read these bits as proof of anything.
+    const CERTIFICATE_CHECKED: u8 = 1 << Self::VERSION_SHIFT;
 
     /// Derives the marks from the results of the signature and owner checks.
     pub(crate) fn of(authenticity: &Authenticity, owner: &SenderIdentity) -> Self {
@@ -29,7 +35,7 @@ impl AuthenticationFlags {
             authenticated: proof.is_some() && owner.is_proven(),
             certificate_verified: proof.is_some() && !owner.is_proven(),
             signature: proof.map(crate::security::VerifiedSignature::version),
-            signature_unread: false,
+            ..Self::default()
         }
     }
 
@@ -37,6 +43,9 @@ impl AuthenticationFlags {
     pub(crate) fn to_bits(self) -> u8 {
         if self.signature_unread {
             return Self::SIGNATURE_UNREAD;
+        }
+        if self.certificate_checked {
+            return Self::CERTIFICATE_CHECKED;
         }
         let version = match self.signature {
             None => 0,
@@ -61,8 +70,10 @@ impl AuthenticationFlags {
     }
 
     fn from_bits(bits: u8) -> Self {
-        if bits == Self::SIGNATURE_UNREAD {
-            return Self { signature_unread: true, ..Self::default() };
+        match bits {
+            Self::SIGNATURE_UNREAD => return Self { signature_unread: true, ..Self::default() },
+            Self::CERTIFICATE_CHECKED => return Self { certificate_checked: true, ..Self::default() },
+            _ => {}
         }
         let signature = match bits >> Self::VERSION_SHIFT & 0x3 {
             1 => Some(SignatureVersion::V1),
@@ -74,7 +85,7 @@ impl AuthenticationFlags {
             authenticated: bits & Self::AUTHENTICATED != 0,
             certificate_verified: bits & Self::CERTIFICATE_VERIFIED != 0,
             signature,
-            signature_unread: false,
+            ..Self::default()
         }
     }
 }

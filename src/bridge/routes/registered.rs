@@ -17,6 +17,7 @@ use crate::net::{Clock, Stop};
 
 pub(super) use self::records::DirectoryQueueIds;
 pub(in crate::bridge) use self::records::QueueIdRecords;
+use self::records::shown_as;
 
 /// The object of a route's public queue in an external directory, such as Active Directory.
 #[derive(Debug)]
@@ -96,7 +97,7 @@ impl QueueObject {
     }
 
     fn shown_as(&self, directory: &dyn Directory) -> String {
-        format!("{} in {}", self.path.identity(), directory.name())
+        shown_as(&self.path.identity(), &directory.name())
     }
 
     fn warn(&self, route: &str, standing: RegistrationStatus, was_shown: bool, ours: Guid) {
@@ -164,10 +165,10 @@ impl RouteEntry {
         } else {
             directory.queue_by_path(&object.path).await
         };
-        let was_shown = || self.records.was_shown(&self.path, &object.shown_as(directory));
+        let is_registered = || self.records.has_any_of(&directory.name());
         let answer = match answer {
             // A bridge that is not registered does not wait for every domain of the forest to confirm that.
-            Err(_) if !was_shown() && directory.lacks_machine(&object.path.machine).await => Ok(None),
+            Err(_) if !is_registered() && directory.lacks_machine(&object.path.machine).await => Ok(None),
             answer => answer,
         };
         let is_news = object.is_news(&answer);
@@ -244,7 +245,7 @@ pub(crate) fn take_over(
             route.records.release(route.prefix(), id);
         }
         let shown = DirectoryQueueIds {
-            shown_as: &format!("{} in {}", path.identity(), directory.name()),
+            shown_as: &shown_as(&path.identity(), &directory.name()),
             guid: queue.guid.filter(|_| from.guid.is_none()),
             private_id: private_id.filter(|_| other.is_none()),
         };
@@ -258,6 +259,7 @@ pub(crate) fn take_over(
 pub(crate) struct DirectoryPoller {
     directory: Arc<dyn Directory>,
     source: DirectoryRefresh,
+    records: QueueIdRecords,
     name: String,
     guid: Guid,
     clock: Clock,
@@ -284,7 +286,14 @@ impl DirectoryPoller {
         // Cannot be set already, because the route table belongs to one bridge.
         let _ = source.0.asked.set((Arc::clone(&directory), name.clone()));
         source.refresh_lookup(&table);
-        directory.is_kept_elsewhere().then(|| Self { directory, source, name, guid, clock })
+        directory.is_kept_elsewhere().then(|| Self {
+            directory,
+            source,
+            records: table.records().clone(),
+            name,
+            guid,
+            clock,
+        })
     }
 
     pub(crate) async fn run(self, mut stop: Stop) {
@@ -307,6 +316,10 @@ impl DirectoryPoller {
     /// Looks up all objects once. Returns whether the directory answered every query.
     async fn look(&self, before: &mut RegistrationStatus) -> bool {
         if let Ok(machine) = optional_machine(self.directory.as_ref(), &self.name).await {
+            if machine.is_some() {
+                self.records.learn_registration(&shown_as(&self.name, &self.directory.name()));
+                self.records.save().await;
+            }
             let standing = RegistrationStatus::of_manager(machine.as_deref(), self.guid);
             let complaint = standing.complaint_of_manager(&self.name, self.guid);
             if let Some(reason) = complaint.filter(|_| standing != *before) {

@@ -7,8 +7,8 @@ use connector_api::QueueDeclaration;
 use super::outgoing_marks::{OutgoingMarks, may_check_arrival};
 use super::sharing::SharingState;
 use crate::config::{
-    Acknowledge, BodyWriting, Delivery, Destination, Options, PriorityRule, ReplyOptions, ReturnOptions, ReturnRoute,
-    SigningOptions,
+    Acknowledge, BodyWriting, Delivery, Destination, Options, PriorityRule, Protection, ReplyOptions, ReturnOptions,
+    ReturnRoute, SigningOptions,
 };
 use crate::mqqb::wire::UserMessage;
 use crate::telemetry::RouteCounters;
@@ -111,6 +111,16 @@ impl ReturnEntry {
     /// `security.keep_destination`.
     pub(crate) const fn keeps_destination(&self) -> bool {
         self.options.keep_destination
+    }
+
+    /// Returns whether `security.encrypt` says what becomes of a body that was once encrypted.
+    pub(crate) const fn may_send_decrypted(&self) -> bool {
+        self.options.permits_plaintext || matches!(self.config.protection, Protection::Own { encrypt: Some(_), .. })
+    }
+
+    /// Returns whether the route keeps a copy of a message whose signature it may have invalidated.
+    pub(crate) const fn journals_at_risk(&self) -> bool {
+        self.options.journals_at_risk
     }
 
     /// `to.label`.

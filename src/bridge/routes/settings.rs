@@ -3,6 +3,7 @@
 use connector_api::QueueDeclaration;
 
 use super::RouteEntry;
+use crate::config::connector::ExposedBroker;
 use crate::config::machines::PullSource;
 use crate::config::{AmqpProperties, BodyReading, PriorityRule, UnroutablePolicy};
 use crate::security::KnownKeyForms;
@@ -51,6 +52,11 @@ impl RouteEntry {
     /// `to.priority`.
     pub(crate) const fn priority(&self) -> Option<&PriorityRule> {
         self.options.priority.as_ref()
+    }
+
+    /// Returns the broker that a decrypted body must not be published to.
+    pub(crate) const fn exposed_broker(&self) -> Option<&ExposedBroker> {
+        self.options.exposed_broker.as_ref()
     }
 
     /// `declare`: what the route creates in its broker.

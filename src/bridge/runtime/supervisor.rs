@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::bridge::from_msmq::publishing::forwarder::{Forwarder, ForwarderShutdown};
-use crate::bridge::from_msmq::publishing::pulled::PulledAdmission;
+use crate::bridge::from_msmq::publishing::late_admission::LateAdmission;
 use crate::bridge::from_msmq::publishing::set_aside::SetAsideHandler;
 use crate::bridge::from_msmq::pulling::login::QueueOpener;
 use crate::bridge::from_msmq::pulling::task::Puller;
@@ -266,7 +266,7 @@ impl RouteSupervisor {
             services: Arc::clone(services),
             requests: requests.clone(),
             set_aside_handler,
-            pulled: PulledAdmission { checker: checker.clone(), max_message: acknowledger.admission.max_message() },
+            admission: LateAdmission { checker: checker.clone(), max_message: acknowledger.admission.max_message() },
         }
     }
 

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{NotAdmitted, Occasion, SecurityChecker};
-use crate::bridge::routes::RouteEntry;
+use super::{NotAdmitted, SecurityChecker};
 use crate::bridge::routes::rejection::{AccessListSource, Rejection};
+use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::config::{Authenticate, Privacy};
 use crate::directory::{
-    AccountState, Answer, CertificateDigest, Machine, PrivacyLevel, Queue, Unavailable, User, UserDetail, UserQuery,
+    AccountState, Answer, CertificateDigest, Directory, Machine, PrivacyLevel, Queue, Unavailable, User, UserDetail,
+    UserQuery,
 };
 use crate::mqqb::wire::{SecurityHeader, SenderId, UserMessage};
 use crate::security::{
@@ -69,10 +70,10 @@ impl SecurityChecker {
             }
         }
         if does_account_count
-            && !self.occasion.has_accepted_account(message)
+            && let Some(rules) = self.occasion.account_rules(message, &claimed)
             && let Some(Some(state)) = unanswered.note(self.account_state(claimed.sender(), cache_mode).await)
         {
-            let check = |time| state.denial(time).map_or(Ok(()), Err);
+            let check = |time| state.denial(rules, time).map_or(Ok(()), Err);
             self.occasion.in_time(self.clock.unix_now(), check).map_err(Rejection::of_account)?;
         }
         unanswered.0.map_or(Ok((claimed, requirements)), |error| Err(error.into()))
@@ -91,10 +92,16 @@ impl SecurityChecker {
         let sender = message.security.as_ref().map_or(Ok(SenderId::None), SecurityHeader::sender);
         let signer = match (certificate, &sender) {
             (Some(certificate), _) if self.occasion.has_proven_sender() => SignerEntry::Proven(certificate.der()),
-            (Some(_), Ok(sender)) => self.signer(sender, route, cache_mode).await?,
+            (Some(_), Ok(sender)) => self.signer(sender, cache_mode).await?,
             _ => SignerEntry::Unknown,
         };
-        let claimed = ClaimedSender::of(message, certificate, |_| signer.certificates());
+        // Without a directory, the consumer of a transparent route knows whose certificate it is.
+        let is_left_to_consumer = self.directory.is_none()
+            && !requirements.proof
+            && message.is_encrypted()
+            && matches!(route.handling, BodyHandling::Transparent);
+        let claimed =
+            ClaimedSender::of(message, certificate.filter(|_| !is_left_to_consumer), |_| signer.certificates());
         let claimed = claimed.map_err(|wrong| match wrong {
             WrongOwner::DirectoryUnavailable => NotAdmitted::Later(wrong.to_string()),
             wrong => {
@@ -133,9 +140,13 @@ impl SecurityChecker {
         directory.account_state(sender, cache_mode == CacheMode::Fresh).await
     }
 
-    /// Makes the route learn what its queue object demands now.
-    pub(crate) async fn refresh_object(&self, route: &RouteEntry) -> Result<(), Unavailable> {
-        self.object(route, CacheMode::Cached).await.map(drop)
+    /// Returns what the queue demands now. The route learns that from its queue object, too.
+    pub(crate) async fn requirements(&self, route: &RouteEntry) -> Result<SecurityRequirements, Unavailable> {
+        Ok(SecurityRequirements::of(route, self.object(route, CacheMode::Cached).await?.as_deref()))
+    }
+
+    pub(crate) fn directory(&self) -> Option<&dyn Directory> {
+        self.directory.as_deref()
     }
 
     /// Looks up the route's queue object in an external directory.
@@ -146,24 +157,15 @@ impl SecurityChecker {
         route.ask(directory.as_ref(), cache_mode == CacheMode::Fresh, self.clock).await
     }
 
-    async fn signer(
-        &self,
-        sender: &SenderId,
-        route: &RouteEntry,
-        cache_mode: CacheMode,
-    ) -> Result<SignerEntry<'static>, Unavailable> {
+    async fn signer(&self, sender: &SenderId, cache_mode: CacheMode) -> Result<SignerEntry<'static>, Unavailable> {
         let Some(directory) = &self.directory else { return Ok(SignerEntry::Unknown) };
         let anew = cache_mode == CacheMode::Fresh;
         let found = match sender {
             SenderId::None => None,
-            SenderId::Sid(sid) => {
-                // Such a route publishes a pulled message whether or not its sender is known.
-                let is_optional = matches!(self.occasion, Occasion::Pull { .. })
-                    && route.config.from.authenticate == Authenticate::Optional
-                    && route.trust.is_none();
-                let detail = if is_optional { UserDetail::ReachableCertificates } else { UserDetail::Certificates };
-                directory.user_for(&UserQuery::by_sid(sid, detail), anew).await?.map(SignerEntry::User)
-            }
+            SenderId::Sid(sid) => directory
+                .user_for(&UserQuery::by_sid(sid, UserDetail::Certificates), anew)
+                .await?
+                .map(SignerEntry::User),
             SenderId::QueueManager(guid) if anew => {
                 directory.machine_by_guid_anew(*guid).await?.map(SignerEntry::Machine)
             }
@@ -193,12 +195,12 @@ enum CacheMode {
 }
 
 /// A queue's security requirements: the stricter of the route's and the directory's settings.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SecurityRequirements {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SecurityRequirements {
     /// The sender must be authenticated.
-    pub(super) proof: bool,
+    pub(crate) proof: bool,
     /// The body must be encrypted.
-    encrypted: bool,
+    pub(crate) encrypted: bool,
     /// The body must not be encrypted.
     clear: bool,
 }
@@ -215,7 +217,7 @@ impl SecurityRequirements {
         }
     }
 
-    fn check_privacy(self, message: &UserMessage) -> Result<(), Rejection> {
+    pub(crate) fn check_privacy(self, message: &UserMessage) -> Result<(), Rejection> {
         match message.is_encrypted() {
             false if self.encrypted => Err(Rejection::NotEncrypted),
             true if self.clear => Err(Rejection::NotPrivate),

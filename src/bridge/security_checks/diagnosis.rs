@@ -1,7 +1,7 @@
 //! Identifies the setting that caused a refusal, where the [`Rejection`] alone does not show it.
 
 use crate::bridge::routes::rejection::{Rejection, wrong_form};
-use crate::config::{CipherChoice, Expiry, Route, SecurityMode, ciphers_line};
+use crate::config::{CipherChoice, Expiry, Route, ciphers_line};
 use crate::mqqb::wire::UserMessage;
 use crate::security::{BadSignature, Cipher, DecryptError, Provider, WrongOwner};
 use crate::telemetry::refusal_causes::{Dependency, OTHER_KEY_REMEDY, RefusalAdvice, RefusalCause, RouteSetting};
@@ -186,21 +186,6 @@ fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option
                     "if it should send, enable or unlock the account, or extend its expiry or logon hours, in Active \
                          Directory, and run mqbridge reload"
                         .into(),
-            });
-        }
-        Rejection::Unproven { .. }
-            if route.mode == SecurityMode::Transparent && message.is_signed() && message.is_encrypted() =>
-        {
-            return Some(RefusalAdvice {
-                cause:
-                    "the message is signed and encrypted, and a transparent route can't verify the signature without \
-                        decrypting the body"
-                        .into(),
-                remedy: format!(
-                    "in route {} set from.authenticate = \"optional\" (and clear mSMQAuthenticate in Active \
-                     Directory) and let the consumer verify, or set security.mode = \"non-transparent\"",
-                    route.name
-                ),
             });
         }
         _ => return None,

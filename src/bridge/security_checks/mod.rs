@@ -1,7 +1,8 @@
 //! The security checks on messages from MSMQ: at arrival in a session, and in the forwarder if they were pulled.
 //!
 //! [`SecurityChecker::run_checks`] applies the route's security mode. The checks then run in this order: the sender and
-//! its [`access`] to the queue, the decryption of the body, and the [`signature`], which covers the plaintext.
+//! its [`access`] to the queue, the decryption of the body, and the [`signature`], which covers the plaintext. A
+//! transparent route leaves the last two to the consumer of an encrypted message.
 
 mod access;
 mod certificates;
@@ -25,7 +26,7 @@ use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::{Authenticate, Privacy};
 use crate::directory::{Directory, Unavailable};
-use crate::mqqb::wire::UserMessage;
+use crate::mqqb::wire::{SenderId, UserMessage};
 use crate::net::Clock;
 use crate::security::{
     Authenticity, BadSignature, Cipher, CipherPolicy, ClaimedSender, ClearBody, DecryptError, EncryptedBody, Provider,
@@ -214,14 +215,20 @@ impl SecurityChecker {
         Ok(SecurityCheckResult { marks, decrypted: None })
     }
 
-    /// Without the plaintext, the signature cannot be verified. The route forwards it as evidence.
+    /// Checks everything but the body and the signature itself.
     pub(crate) async fn check_transparent(
         &self,
         message: &UserMessage,
         route: &RouteEntry,
     ) -> Result<SecurityCheckResult, NotAdmitted> {
-        let (claimed, _) = self.check_access(message, route, None).await?;
-        let marks = AuthenticationFlags::of(&Authenticity::Unsigned, &claimed.owner(&Authenticity::Unsigned));
+        let checks_certificates = self.directory.is_some()
+            || route.trust.is_some()
+            || route.config.from.authenticate == Authenticate::Required;
+        let claim = if checks_certificates { self.claim(message, route)? } else { None };
+        let (claimed, _) = self.check_access(message, route, claim.as_ref()).await?;
+        let is_trusted = claim.is_some() && route.trust.is_some() && *claimed.sender() == SenderId::None;
+        let certificate_checked = claimed.is_registered() || is_trusted;
+        let marks = AuthenticationFlags { certificate_checked, ..AuthenticationFlags::default() };
         Ok(SecurityCheckResult { marks, decrypted: None })
     }
 
@@ -265,10 +272,14 @@ impl SecurityChecker {
         Ok(SecurityCheckResult { marks, decrypted: Some(body) })
     }
 
+    fn claim(&self, message: &UserMessage, route: &RouteEntry) -> Result<Option<SignatureClaim>, Rejection> {
+        SignatureClaim::with_parser(message, &route.signatures, |der| self.certificates.parse(der))
+            .map_err(Rejection::BadSignature)
+    }
+
     /// Runs the checks that need no plaintext: the sender's identity and access, and the RSA part of its signature.
     async fn admit_sender(&self, message: &UserMessage, route: &RouteEntry) -> Result<AdmittedSender, NotAdmitted> {
-        let claim = SignatureClaim::with_parser(message, &route.signatures, |der| self.certificates.parse(der));
-        let claim = claim.map_err(Rejection::BadSignature)?;
+        let claim = self.claim(message, route)?;
         let (claimed, requirements) = self.check_access(message, route, claim.as_ref()).await?;
         let mut sender = AdmittedSender { claimed, signature: None, unread_signature: None };
         if let Some(claim) = claim {

@@ -2,7 +2,9 @@
 //! relies on what was found then.
 
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
+use crate::directory::AccountRules;
 use crate::mqqb::wire::{MessageClass, UserMessage};
+use crate::security::ClaimedSender;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum Occasion {
@@ -24,18 +26,23 @@ pub(crate) enum Occasion {
 impl Occasion {
     /// Returns whether the directory had the message's certificate for its sender.
     pub(super) const fn has_proven_sender(self) -> bool {
-        matches!(self, Self::Pull { marks } | Self::Replay { marks, .. } if marks.authenticated)
+        matches!(self, Self::Pull { marks } | Self::Replay { marks, .. } if marks.authenticated || marks.certificate_checked)
     }
 
     pub(super) const fn has_passed_lists(self) -> bool {
         matches!(self, Self::Replay { has_passed_lists: true, .. })
     }
 
-    /// Returns whether the sender's account has been accepted. A dead letter on Windows may have been denied access.
-    pub(super) fn has_accepted_account(self, message: &UserMessage) -> bool {
-        let is_admitted_by_windows =
-            matches!(self, Self::Pull { .. }) && message.properties.class != MessageClass::NACK_ACCESS_DENIED;
-        is_admitted_by_windows || self.has_proven_sender()
+    /// Returns the rules that the sender's account still has to meet.
+    pub(super) fn account_rules(self, message: &UserMessage, sender: &ClaimedSender) -> Option<AccountRules> {
+        match self {
+            _ if self.has_proven_sender() => None,
+            // Windows has admitted it, but need not have looked at the account of its signer.
+            Self::Pull { .. } if message.properties.class != MessageClass::NACK_ACCESS_DENIED => {
+                sender.is_registered().then_some(AccountRules::Active)
+            }
+            _ => Some(AccountRules::Logon),
+        }
     }
 
     /// Runs a check that depends on the time. A stored message also passes if it would have passed on arrival.

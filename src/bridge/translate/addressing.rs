@@ -15,7 +15,7 @@ use crate::mqqb::wire::{FormatName, FormatNameError};
 
 const RESPONSE_QUEUE: &str = "msmq-response-queue";
 const ADMIN_QUEUE: &str = "msmq-admin-queue";
-const SOURCE_MACHINE: &str = "msmq-source-machine";
+pub(super) const SOURCE_MACHINE: &str = "msmq-source-machine";
 /// The `reply-to` that the bridge published with the response queue; empty if there was none.
 pub(super) const RESPONSE_ADDRESS: &str = "msmq-response-address";
 

@@ -5,13 +5,14 @@ use connector_api::{Headers, IncomingMessage, Value};
 use msmq_bodies::{Charset, CodePage, is_evidently_utf8};
 
 use super::ConversionResult;
+use super::to_msmq::header_values::integer;
 use crate::bridge::routes::RouteEntry;
 
 /// The header with the action of a WCF call.
 pub(super) const SOAP_ACTION: &str = "msmq-soap-action";
 pub(super) const BODY_TYPE: &str = "msmq-body-type";
-/// The header with the CRC-32 of an unconverted text. It shows whether a program that has copied the properties of a
-/// message has replaced its body.
+/// The header with the CRC-32 of an unconverted text or a decrypted body. It shows whether a program that has copied the
+/// properties of a message has replaced its body.
 pub(super) const BODY_CRC: &str = "msmq-body-crc";
 /// The header with the original format of a converted body.
 pub(super) const BODY_FORM: &str = "msmq-body-form";
@@ -101,6 +102,11 @@ pub(super) fn body_type(incoming: &IncomingMessage, is_protected: bool) -> u32 {
         charset if is_protected || incoming.body.is_ascii() && !charset.is_some_and(Charset::is_wide) => LPSTR,
         _ => BYTES,
     }
+}
+
+/// Returns whether a delivery still has the body that the bridge has published with its headers, if they show that.
+pub(super) fn is_unchanged(incoming: &IncomingMessage) -> Option<bool> {
+    Some(integer(&incoming.headers, BODY_CRC).ok()?? == crc32fast::hash(&incoming.body))
 }
 
 pub(super) fn media_type(incoming: &IncomingMessage) -> Option<&str> {

@@ -2,6 +2,7 @@
 
 use connector_api::{Headers, IncomingMessage, Value};
 
+use super::decrypted::WAS_ENCRYPTED;
 use super::signed_headers::text;
 use crate::bridge::services::stored_packet::PulledMessage;
 use crate::config::machines::split_origin;
@@ -13,7 +14,7 @@ const PULLED_FROM: &str = "msmq-pulled-from";
 pub(in crate::bridge) fn add_pulled_headers(pulled: &PulledMessage, headers: &mut Headers) {
     headers.set(PULLED_FROM, Value::Text(pulled.origin.clone()));
     headers.set("msmq-arrived", Value::Int(pulled.arrived.into()));
-    headers.set("msmq-was-encrypted", Value::Bool(pulled.queued.was_encrypted));
+    headers.set(WAS_ENCRYPTED, Value::Bool(pulled.queued.was_encrypted));
     headers.set("msmq-windows-authenticated", Value::Bool(pulled.queued.windows_authenticated));
 }
 

@@ -16,7 +16,7 @@ use crate::mqqb::wire::{
     DeliveryMode, FormatName, Frame, Guid, MessageClass, MessageProperties, QueueField, SecurityItem, UserHeader,
     UserMessage, WideText,
 };
-use crate::security::SignatureVersion;
+use crate::security::{CarriedSignature, SignatureVersion};
 
 const HEADER: &str = "msmq-signed-headers";
 const OMITTED: &str = "msmq-signed-headers-omitted";
@@ -173,7 +173,7 @@ fn relative_to(message: &UserMessage, original: &UserMessage, field: &QueueField
 /// The change of a field that a delivery's signature covers, or may cover.
 pub(in crate::bridge) struct Invalidation {
     pub(in crate::bridge) reason: &'static str,
-    /// False if the version of the signature is unknown.
+    /// False if the signature may have version 1.0.
     pub(in crate::bridge) is_certain: bool,
 }
 
@@ -205,7 +205,10 @@ pub(in crate::bridge) fn why_invalidated(headers: &Headers, message: &UserMessag
         }
         _ => headers.get(OMITTED).map(|_| "the signed headers were too long for AMQP")?,
     };
-    Some(Invalidation { reason, is_certain: version.is_some() })
+    Some(Invalidation {
+        reason,
+        is_certain: version.is_some() || CarriedSignature::of(message).is_some_and(|it| !it.may_have_version_1()),
+    })
 }
 
 fn is_signed(headers: &Headers) -> bool {

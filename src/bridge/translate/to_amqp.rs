@@ -180,6 +180,9 @@ pub(in crate::bridge) fn forwarded(
     if found.marks.certificate_verified {
         headers.set("msmq-certificate-verified", Value::Bool(true));
     }
+    if found.marks.certificate_checked {
+        headers.set("msmq-certificate-checked", Value::Bool(true));
+    }
     if found.marks.signature_unread {
         let why = BadSignature::of_unread(message).map(|why| why.to_string());
         headers.set("msmq-signature-unread", Value::Text(why.unwrap_or_else(|| "its form is unknown".to_owned())));

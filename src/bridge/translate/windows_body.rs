@@ -10,7 +10,7 @@ use msmq_bodies::{
 
 use super::addressing::{destination, is_reply};
 use super::body_type::{
-    BODY_CRC, BODY_FORM, BODY_ORIGINAL, BODY_TYPE, BSTR, LPSTR, LPWSTR, SOAP_ACTION, TEXT, media_type,
+    BODY_FORM, BODY_ORIGINAL, BODY_TYPE, BSTR, LPSTR, LPWSTR, SOAP_ACTION, TEXT, is_unchanged, media_type,
 };
 use super::conversion::{ConversionError, JSON, by_size};
 use super::ids::message_id;
@@ -119,11 +119,6 @@ fn named_type(incoming: &IncomingMessage, route: &ReturnRoute, code_page: Option
 
 fn type_in_header(incoming: &IncomingMessage) -> Option<u32> {
     integer(&incoming.headers, BODY_TYPE).ok().flatten()
-}
-
-/// Returns whether a delivery still has the text that the bridge has published with its headers, if they show that.
-fn is_unchanged(incoming: &IncomingMessage) -> Option<bool> {
-    Some(integer(&incoming.headers, BODY_CRC).ok()?? == crc32fast::hash(&incoming.body))
 }
 
 /// Returns the charset that a delivery declares, unless its bytes contradict the properties that it has copied.

@@ -11,7 +11,6 @@ use super::view::{DirectoryQueueView, DirectoryView, MachineView, render};
 use crate::commands::configuration::show;
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::{CommandOutput, write_escaped};
-use crate::config::admissibility::unverifiable;
 use crate::config::problem::{Escaped, Quoted};
 use crate::config::{Authenticate, Config, LdapConfig, Privacy, Problem, Problems, Route, Senders, Settings, Severity};
 use crate::daemon::configuration::references::{of_foreign_computer, route_warning};
@@ -208,7 +207,6 @@ fn stricter_than(route: &Route, queue: &Queue) -> Vec<(&'static str, String)> {
              the object"
         );
         found.push(("from.authenticate", text));
-        found.extend(unverifiable(route).map(|effect| ("security.mode", format!("with mSMQAuthenticate, {effect}"))));
     }
     let refused = match (queue.privacy, from.privacy) {
         (Some(PrivacyLevel::Body), Privacy::Optional) => "messages that are not encrypted are refused",

@@ -3,6 +3,7 @@
 mod amqp091;
 pub(crate) mod amqp10;
 mod broker;
+mod exposure;
 mod kind;
 mod management;
 
@@ -14,6 +15,7 @@ pub use connector_api::{ClientCertificate, TlsFiles};
 pub use self::amqp10::Amqp10Config;
 use self::amqp10::options::ConnectorOptions;
 pub use self::amqp091::Amqp091Config;
+pub(crate) use self::exposure::{ExposedBroker, is_exposed};
 pub(crate) use self::kind::BrokerKind;
 pub(crate) use self::management::ManagementConfig;
 use super::directory::PasswordSource;
@@ -84,6 +86,8 @@ pub(super) struct Connectors {
     pub(super) options: BTreeMap<String, ConnectorOptions>,
     /// The management APIs, by the name of their connector.
     pub(super) management: BTreeMap<String, ManagementConfig>,
+    /// The connectors that may not carry a decrypted body, by name.
+    pub(super) exposed: BTreeMap<String, ExposedBroker>,
     /// All names, including those of invalid connectors, so that a route to one does not get a second error.
     pub(super) names: Vec<String>,
     /// The line of the first password that is written in the file itself.
@@ -119,6 +123,7 @@ pub(super) fn read(section: &Section<'_>, machine: &str) -> Connectors {
         let management =
             ManagementConfig::read(&entry.section("management"), broker, login, &mut connectors.secret_line);
         connectors.management.extend(management.map(|management| (name.to_owned(), management)));
+        connectors.exposed.extend(ExposedBroker::read(name, &entry, &broker.uris).map(|it| (name.to_owned(), it)));
         entry.finish();
         connectors.configs.insert(name.to_owned(), config);
         connectors.options.extend(options.map(|options| (name.to_owned(), options)));

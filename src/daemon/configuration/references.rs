@@ -11,15 +11,16 @@ use crate::config::{
     Config, Destination, ForeignComputer, Problem, Protection, Reseal, ResealForm, ReturnRoute, Route, Senders,
     Settings, Severity,
 };
-use crate::directory::file::{NameMatch, Snapshot, material, whose_name};
-use crate::directory::{Machine, PathName, User, remedy_for_unknown_destination};
+use crate::directory::file::{NameMatch, Snapshot, UserIndex, material};
+use crate::directory::{Machine, PathName, remedy_for_unknown_destination};
 use crate::mqqb::wire::{FormatName, Sid};
 use crate::security::{Cipher, PublicKey};
 
 /// Returns a warning for each reference that the directory lacks. These are not errors, because the directory may
 /// change while the bridge runs.
 pub(super) fn inspect(config: &Settings, snapshot: &Snapshot) -> Vec<Problem> {
-    let references = ReferenceChecker { config, snapshot };
+    let references =
+        ReferenceChecker { config, snapshot, users: UserIndex::new(snapshot.users().iter().map(AsRef::as_ref)) };
     let of_routes = config.routes.iter().flat_map(|route| references.of_route(route));
     let of_return_routes = config.return_routes.iter().filter_map(|route| references.of_return_route(route));
     let of_computers = config.options.foreign.iter().filter_map(|computer| {
@@ -90,6 +91,7 @@ fn path_of(config: &Settings, route: &Route) -> PathName {
 struct ReferenceChecker<'a> {
     config: &'a Settings,
     snapshot: &'a Snapshot,
+    users: UserIndex<'a>,
 }
 
 impl ReferenceChecker<'_> {
@@ -100,7 +102,7 @@ impl ReferenceChecker<'_> {
             found.extend(texts.map(|text| route_warning(self.config, &route.name, "from.senders", text)));
         }
         if found.is_empty() {
-            let nobody = no_sender::warning(route, &path_of(self.config, route), self.snapshot);
+            let nobody = no_sender::warning(route, &path_of(self.config, route), self.snapshot, &self.users);
             found.extend(nobody.map(|(key, text)| route_warning(self.config, &route.name, key, text)));
         }
         if let Some(text) = route.reseal.as_ref().and_then(|reseal| self.of_reseal(reseal)) {
@@ -115,7 +117,7 @@ impl ReferenceChecker<'_> {
         if sender.parse::<Sid>().is_ok() {
             return None;
         }
-        match whose_name(sender, self.snapshot.users().iter().map(AsRef::<User>::as_ref)) {
+        match self.users.whose_name(sender) {
             NameMatch::Known => None,
             NameMatch::UserWithoutDomain(sid) => Some(format!("{} is a user; write \"{sid}\"", Quoted(sender))),
             NameMatch::Nobodys { hint } => {

@@ -10,6 +10,8 @@ use std::process::Command;
 /// The service cannot see these folders (`ProtectHome` and `PrivateTmp` of systemd).
 const HIDDEN: [&str; 5] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"];
 const ROOT: u32 = 0;
+/// The user of the packaged service.
+const SERVICE_USER: &str = "mqbridge";
 
 #[derive(Clone, Debug)]
 pub(crate) enum BridgeUser {
@@ -19,7 +21,7 @@ pub(crate) enum BridgeUser {
         uid: u32,
         groups: Vec<u32>,
     },
-    /// Root runs this command before the bridge has any state.
+    /// Root runs this command before the bridge has any state, and the service has no user.
     Unknown,
 }
 
@@ -28,8 +30,13 @@ impl BridgeUser {
     pub(crate) fn of(state: Option<&Metadata>) -> Self {
         let current = rustix::process::geteuid().as_raw();
         match state.map(|state| (state.uid(), state.gid())) {
-            None if current == ROOT => Self::Unknown,
-            Some((uid, gid)) if uid != current && uid != ROOT => Self::Other { uid, groups: groups_of(uid, gid) },
+            None if current == ROOT => match ids("-u", SERVICE_USER)[..] {
+                [uid] => Self::Other { uid, groups: ids("-G", SERVICE_USER) },
+                _ => Self::Unknown,
+            },
+            Some((uid, gid)) if uid != current && uid != ROOT => {
+                Self::Other { uid, groups: [ids("-G", &uid.to_string()), vec![gid]].concat() }
+            }
             _ => Self::Unrestricted,
         }
     }
@@ -54,8 +61,8 @@ impl BridgeUser {
         Ok(true)
     }
 
-    /// Returns the three bits of the mode that apply. A group or an ACL that cannot be evaluated is assumed to be meant
-    /// for the bridge, because a needless copy would hide each later change of the original.
+    /// Returns the three bits of the mode that apply. An ACL, or an owner or group other than root's that cannot be
+    /// evaluated, is assumed to be meant for the bridge, because a needless copy would hide each later change of the original.
     fn permissions(&self, path: &Path) -> io::Result<u32> {
         let metadata = fs::metadata(path)?;
         let has_acl = rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0]).is_ok();
@@ -66,14 +73,15 @@ impl BridgeUser {
             Self::Other { groups, .. } if groups.contains(&metadata.gid()) => mode >> 3,
             Self::Other { .. } if !has_acl => mode,
             Self::Unknown if metadata.uid() != ROOT => mode >> 6,
+            Self::Unknown if metadata.gid() == ROOT && !has_acl => mode,
             Self::Other { .. } | Self::Unknown => mode >> 3 | mode,
         })
     }
 }
 
 /// `id` also knows the users of a domain. A container may have neither that program nor an entry for the user.
-fn groups_of(uid: u32, gid: u32) -> Vec<u32> {
-    let listed = Command::new("id").args(["-G", &uid.to_string()]).output().map(|output| output.stdout);
+fn ids(option: &str, user: &str) -> Vec<u32> {
+    let listed = Command::new("id").args([option, user]).output().map(|output| output.stdout);
     let listed = String::from_utf8(listed.unwrap_or_default()).unwrap_or_default();
-    listed.split_whitespace().filter_map(|group| group.parse().ok()).chain([gid]).collect()
+    listed.split_whitespace().filter_map(|id| id.parse().ok()).collect()
 }

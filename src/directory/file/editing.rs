@@ -16,8 +16,7 @@ use super::super::digest;
 use super::BridgeUser;
 use super::copies::Copies;
 use super::{Snapshot, material, reading};
-use crate::config::file_error;
-use crate::config::{Problems, files};
+use crate::config::{Problems, file_error};
 use crate::mqqb::wire::{Guid, Sid};
 use crate::security::Provider;
 
@@ -235,7 +234,7 @@ impl FileEdit {
         let text = if is_absent && !target.exists() {
             String::new()
         } else {
-            files::read(&target).map_err(|why| unreadable(&why.to_string()))?
+            reading::load(&target).map_err(|why| unreadable(&why.to_string()))?
         };
         let (before, _) = reading::check(path, &text, environment).map_err(EditError::Faulty)?;
         Ok(Self { path: path.to_owned(), target, text, before, user, copies: Copies::default(), _alone: alone })

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::super::entries::is_host_name;
 use super::super::{Machine, MachineAddress, PathName, PublicKeys, Queue, User, digest};
 use super::material::MaterialError;
-use super::names::{NameMatch, whose_name};
+use super::names::{NameMatch, UserIndex};
 use super::{Snapshot, material};
 use crate::config::file_error::{FileError, PathError};
 use crate::config::files;
@@ -22,6 +22,8 @@ use crate::config::{Config, FileUse, Problem, Problems, Severity, USUAL_DIRECTOR
 use crate::mqqb::wire::{Guid, Sid};
 use crate::security::{Access, AccessEntry, AccessList, Provider, PublicKey, Trustee};
 
+/// Size limit for the directory file. A user takes about 150 bytes.
+const MAX_SIZE: u64 = 64 << 20;
 /// Size limit for a certificate or key file.
 const MAX_MATERIAL: u64 = 64 << 10;
 
@@ -31,7 +33,7 @@ const MAX_MATERIAL: u64 = 64 << 10;
 /// # Errors
 /// Returns all errors and warnings if the file is invalid.
 pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Result<(Snapshot, Problems), Problems> {
-    read_from(path, files::read(path).as_deref(), environment)
+    read_from(path, load(path).as_deref(), environment)
 }
 
 /// Like `read`, for a bridge with this configuration. The default file may be absent, since a new installation has no
@@ -60,10 +62,14 @@ pub fn read_for(
 /// Returns the certificate and key files that a directory file refers to, even if it has errors.
 pub(crate) fn named_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Vec<PathBuf> {
     let context = Context::new(path.parent().unwrap_or_else(|| Path::new("")).to_owned(), environment);
-    if let Ok(text) = files::read(path) {
+    if let Ok(text) = load(path) {
         read_text(&Document::new(path, &text, &context));
     }
     context.named_files.take().into_iter().map(|file| file.path).collect()
+}
+
+pub(super) fn load(path: &Path) -> Result<String, FileError> {
+    files::read_at_most(path, MAX_SIZE)
 }
 
 /// Validates `text` as the contents of the directory file at `path`.
@@ -72,7 +78,8 @@ pub(super) fn check(
     text: &str,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<(Snapshot, Problems), Problems> {
-    read_from(path, Ok(text), environment)
+    let too_large = FileError::TooLarge { limit: MAX_SIZE };
+    read_from(path, if text.len() as u64 > MAX_SIZE { Err(&too_large) } else { Ok(text) }, environment)
 }
 
 fn read_from(
@@ -108,7 +115,7 @@ fn read_text(document: &Document<'_>) -> Option<Snapshot> {
     let root = document.root(table.get_ref());
     let users = read_users(&root);
     let machines = read_machines(&root);
-    let queues = read_queues(&root, &users);
+    let queues = read_queues(&root, &UserIndex::new(&users));
     root.finish();
     Some(Snapshot::new(users, machines, queues))
 }
@@ -260,7 +267,7 @@ fn warn_of_length(section: &Section<'_>, key: &str, file: &Located<String>, read
     }
 }
 
-fn read_queues(root: &Section<'_>, users: &[User]) -> Vec<Queue> {
+fn read_queues(root: &Section<'_>, users: &UserIndex<'_>) -> Vec<Queue> {
     let (mut paths, mut guids, mut ids) =
         (DuplicateDetector::default(), DuplicateDetector::default(), DuplicateDetector::default());
     let mut queues = Vec::new();
@@ -314,12 +321,12 @@ fn read_queues(root: &Section<'_>, users: &[User]) -> Vec<Queue> {
     queues
 }
 
-fn read_access(section: &Section<'_>, users: &[User]) -> Option<AccessList> {
+fn read_access(section: &Section<'_>, users: &UserIndex<'_>) -> Option<AccessList> {
     let mut access = Vec::new();
     for text in section.texts("access")? {
         let Some(trustee) = section.parsed("access", &text, trustee) else { continue };
         if let Trustee::Group(name) = &trustee.value {
-            match whose_name(name, users.iter()) {
+            match users.whose_name(name) {
                 NameMatch::Known => {}
                 NameMatch::UserWithoutDomain(sid) => {
                     section.error("access", trustee.line, format!("{} is a user; write \"{sid}\"", Quoted(name)));

@@ -18,12 +18,7 @@ impl LdapDirectory {
         const ATTRIBUTES: [&str; 4] = ["objectSid", "sAMAccountName", "mSMQSignCertificates", "userAccountControl"];
         let (filter, wanted) = match &query.key {
             UserKey::Certificate(digest) => (filter::bytes("mSMQDigests", &digest.0), Wanted::One),
-            UserKey::Sid(sid) => {
-                let sids = std::slice::from_ref(sid);
-                let is_optional = query.detail == UserDetail::ReachableCertificates;
-                let wanted = if is_optional { Wanted::ReachableSids(sids) } else { Wanted::Sids(sids) };
-                (filter::bytes("objectSid", sid.as_wire()), wanted)
-            }
+            UserKey::Sid(sid) => (filter::bytes("objectSid", sid.as_wire()), Wanted::Sids(std::slice::from_ref(sid))),
         };
         let found =
             self.below_base(&filter::and(&[filter::class("user"), filter.clone()]), &ATTRIBUTES, wanted).await?;
@@ -44,7 +39,7 @@ impl LdapDirectory {
             has_damaged_certificates,
         };
         let list = match &query.detail {
-            UserDetail::Certificates | UserDetail::ReachableCertificates => return Ok(Some(Arc::new(user))),
+            UserDetail::Certificates => return Ok(Some(Arc::new(user))),
             UserDetail::Access(list) => Some(list),
             UserDetail::All => None,
         };

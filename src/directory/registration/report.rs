@@ -150,17 +150,11 @@ pub(crate) fn signed_messages(settings: &Settings, found: &ExistingObjects) -> V
     let enable = how_to_enable(&account, computer.values("pwdLastSet") == ["0"]);
     let finding = |route: &str| {
         let (answer, next) = match settings.options.return_route(route).signing.sign_as {
-            None => (
-                format!("no, it names a queue manager; {}", SignAs::ADVICE),
-                Some(format!("in route {route}, {}", SignAs::ADVICE)),
-            ),
-            Some(SignAs::QueueManager) => ("only other bridges do, because of its security.sign_as".to_owned(), None),
-            Some(SignAs::Anonymous) => ("yes, in queues that admit anonymous senders".to_owned(), None),
+            SignAs::QueueManager => ("only other bridges do, because of its security.sign_as".to_owned(), None),
+            SignAs::Anonymous => ("yes, in queues that admit anonymous senders".to_owned(), None),
             // The access check needs a token for the account.
-            Some(SignAs::Account) if is_disabled => {
-                (format!("no, {account} is disabled: {enable}"), Some(enable.clone()))
-            }
-            Some(SignAs::Account) => (format!("yes, in queues that admit {account}"), None),
+            SignAs::Account if is_disabled => (format!("no, {account} is disabled: {enable}"), Some(enable.clone())),
+            SignAs::Account => (format!("yes, in queues that admit {account}"), None),
         };
         Finding { is_good: next.is_none(), text: format!("accept the sender of route {route}: {answer}"), next }
     };

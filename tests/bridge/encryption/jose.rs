@@ -128,7 +128,7 @@ fn vector(name: &str) -> IncomingMessage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_jwe_for_the_bridge_is_decrypted_by_its_route() {
-    let mut setup = KeyedBridge::start(&route_out(HERE, ""), ALL_KEYS).await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, "encrypt = 'none'"), ALL_KEYS).await;
     setup.machine.switch_on().await;
     let ours = key("qm-local-2048");
     setup.system.put("out", sealed(SECRET, ours.public()));
@@ -147,7 +147,7 @@ async fn a_jwe_for_the_bridge_is_decrypted_by_its_route() {
 /// The JWE's inner content type determines the body type, as the AMQP content type does for a plaintext body.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_inner_content_type_determines_the_body_type() {
-    let route = route_out(HERE, "").replace("[security]", "carry_headers = true\n[security]");
+    let route = route_out(HERE, "encrypt = 'none'").replace("[security]", "carry_headers = true\n[security]");
     let mut setup = KeyedBridge::start(&route, ALL_KEYS).await;
     setup.machine.switch_on().await;
     setup.system.put("out", vector("RSA-OAEP A128CBC-HS256"));

@@ -6,8 +6,11 @@ mod every_path;
 mod fixture;
 mod jose;
 mod outgoing;
+mod plaintext;
 mod reencryption;
+mod senders;
 mod signing;
+mod site;
 mod transparent;
 
 use test_support::wait::{eventually, pass, until};

@@ -18,6 +18,7 @@ use crate::harness::vectors::{ANY_HASH, any_cipher, key, keyring};
 
 const SECRET: &str = "CANARY-91c4: nobody but the receiver reads this";
 const HERE: &str = r"DIRECT=OS:win-a\private$\q";
+const SIGN: &str = "sign = true\nsign_as = 'queue-manager'";
 
 /// Decrypts the body with the destination machine's private key.
 fn opened(message: &UserMessage) -> ClearBody {
@@ -52,7 +53,8 @@ async fn only_the_recipient_decrypts_the_body_and_the_signature_verifies() {
         (Cipher::Rc2, Provider::Enhanced, "property"),
         (Cipher::Rc4, Provider::Enhanced, "wire"),
     ] {
-        let security = format!("sign = true\nencrypt = \"{cipher}\"\nsignature_form = \"{form}\"");
+        let security =
+            format!("sign = true\nsign_as = 'queue-manager'\nencrypt = \"{cipher}\"\nsignature_form = \"{form}\"");
         let mut setup = KeyedBridge::start(&route_out(HERE, &security), ALL_KEYS).await;
         setup.put(SECRET);
         setup.put(SECRET);
@@ -77,7 +79,7 @@ async fn only_the_recipient_decrypts_the_body_and_the_signature_verifies() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn signing_and_encrypting_are_independent() {
-    for security in ["", "sign = true", "encrypt = \"aes256\""] {
+    for security in ["", SIGN, "encrypt = \"aes256\""] {
         let mut setup = KeyedBridge::start(&route_out(HERE, security), ALL_KEYS).await;
         setup.put(SECRET);
         setup.wait_for_stored(1).await;
@@ -96,7 +98,7 @@ async fn signing_and_encrypting_are_independent() {
 /// The other machine would refuse the message, and it would be lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn signed_or_encrypted_messages_cannot_be_moved_to_another_machine() {
-    for (security, why) in [("sign = true", "its signature covers"), ("encrypt = \"aes256\"", "it is encrypted")] {
+    for (security, why) in [(SIGN, "its signature covers"), ("encrypt = \"aes256\"", "it is encrypted")] {
         let mut setup = KeyedBridge::start(&route_out(HERE, security), ALL_KEYS).await;
         setup.put(SECRET);
         setup.wait_for_stored(1).await;
@@ -122,7 +124,7 @@ async fn signed_or_encrypted_messages_cannot_be_moved_to_another_machine() {
 /// Messages that were stored before the key change keep their old signature.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_signing_key_takes_effect_immediately() {
-    let mut setup = KeyedBridge::start(&route_out(HERE, "sign = true"), ALL_KEYS).await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, SIGN), ALL_KEYS).await;
     setup.put(SECRET);
     setup.wait_for_stored(1).await;
     let first = setup.credentials.clone();
@@ -144,7 +146,7 @@ async fn a_new_signing_key_takes_effect_immediately() {
 async fn the_key_is_found_by_every_name_of_a_queue() {
     let guid = FakeQueueManager::new("win-a").guid;
     for name in [HERE.to_owned(), format!("PRIVATE={guid}\\0000000a"), format!("PUBLIC={QUEUE}")] {
-        let security = "sign = true\nencrypt = \"aes256\"";
+        let security = "sign = true\nsign_as = 'queue-manager'\nencrypt = \"aes256\"";
         let mut setup = KeyedBridge::start(&route_out(&name, security), ALL_KEYS).await;
         setup.machine.switch_on().await;
         setup.put(SECRET);
@@ -280,7 +282,7 @@ async fn a_refused_reply_is_kept_encrypted_and_can_be_replayed_once_the_machine_
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_wait_while_the_signing_certificate_is_missing() {
     for destination in [HERE, "{reply_to}"] {
-        let mut setup = KeyedBridge::start(&route_out(destination, "sign = true"), ALL_KEYS).await;
+        let mut setup = KeyedBridge::start(&route_out(destination, SIGN), ALL_KEYS).await;
         setup.machine.switch_on().await;
         setup.bridge.keys().replace(keyring(), None);
         setup.put_with("1", |message| message.reply_to = Some(HERE.to_owned()));
@@ -336,7 +338,8 @@ async fn a_stop_during_a_key_lookup_leaves_messages_in_the_broker() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_converted_body_is_what_is_signed_and_encrypted() {
-    let route = route_out(HERE, "sign = true\nencrypt = 'aes256'").replace("[to]", "[to]\nbody = 'activex-string'");
+    let route = route_out(HERE, "sign = true\nsign_as = 'queue-manager'\nencrypt = 'aes256'")
+        .replace("[to]", "[to]\nbody = 'activex-string'");
     let mut setup = KeyedBridge::start(&route, ALL_KEYS).await;
     setup.machine.switch_on().await;
     setup.put_with("hi", |incoming| incoming.headers.set("msmq-body-type", connector_api::Value::Int(768)));

@@ -29,7 +29,7 @@ async fn signed(destination: &str, security: &str) -> UserMessage {
 async fn a_route_chooses_its_sender_and_version() {
     let own = SenderId::QueueManager(KeyedBridge::own());
     for (security, named, version) in [
-        ("", &own, SignatureVersion::V2),
+        ("", &SenderId::None, SignatureVersion::V2),
         ("sign_as = 'queue-manager'", &own, SignatureVersion::V2),
         ("sign_as = 'anonymous'", &SenderId::None, SignatureVersion::V2),
         ("sign_as = 'anonymous'\nsignature_version = '1.0'", &SenderId::None, SignatureVersion::V1),

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use connector_api::{Headers, IncomingMessage, Value};
-use mqbridge::mqqb::wire::{DeliveryMode, FormatName, Guid, QueueField, SecurityItem, UserMessage};
-use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureVersion};
+use mqbridge::mqqb::wire::{DeliveryMode, FormatName, Guid, QueueField, SecurityItem, UserHeader, UserMessage};
+use mqbridge::security::SignatureVersion::{V1, V2};
+use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider};
 use test_support::thread_log;
 
 use super::fixture::{ALL_KEYS, KeyedBridge, route_out};
-use super::{eventually, reencryption};
+use super::{eventually, reencryption, until};
 use crate::harness::vectors::{ANY_HASH, any_cipher, key, message, sign};
 
 /// SID of the user who sent the test vector messages.
@@ -79,7 +80,7 @@ async fn signature_certificate_and_key_arrive_unchanged() {
         let mut sent = for_the_machine();
         sent.user.message_id = ordinal;
         if signed {
-            sign(&mut sent, SignatureVersion::V2);
+            sign(&mut sent, V2);
         }
         if sealed {
             sealing_key.seal(&mut sent).unwrap();
@@ -123,7 +124,7 @@ async fn the_administration_queue_comes_back_without_the_signed_headers() {
     setup.machine.switch_on().await;
     let mut sent = for_the_machine();
     sent.user.admin = message(b"").user.admin;
-    sign(&mut sent, SignatureVersion::V1);
+    sign(&mut sent, V1);
     put(&setup, &sent, in_headers(&sent));
     let received = setup.machine.wait_for(1).await.pop().unwrap();
     let mut body = ClearBody::of(&received).unwrap();
@@ -136,7 +137,7 @@ async fn the_administration_queue_comes_back_without_the_signed_headers() {
 async fn invalid_security_headers_are_refused() {
     let setup = KeyedBridge::start(&route_out(HERE, "mode = \"transparent\""), ALL_KEYS).await;
     let mut sent = for_the_machine();
-    sign(&mut sent, SignatureVersion::V2);
+    sign(&mut sent, V2);
     let receiver = key("qm-other-1024");
     let key = BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes192, receiver.public(), &mut rand::rng()).unwrap();
     key.seal(&mut sent).unwrap();
@@ -223,10 +224,10 @@ async fn a_route_warns_once_exactly_if_it_invalidates_the_signatures_of_encrypte
     let inward = KeyedBridge::start(&reencryption::route("mode = \"transparent\""), "").await;
     let sent = [1, 2].map(|ordinal| {
         let mut message = for_the_machine();
-        message.user.message_id = ordinal;
+        (message.user.message_id, message.security) = (ordinal, None);
         message.user.destination =
             QueueField::direct(&FormatName::parse_direct(r"OS:bridge01\private$\orders").unwrap());
-        sign(&mut message, SignatureVersion::V2);
+        sign(&mut message, V2);
         encrypt(&mut message);
         message
     });
@@ -257,5 +258,45 @@ async fn a_route_warns_once_exactly_if_it_invalidates_the_signatures_of_encrypte
         let warnings = thread_log::take_lines("signature_at_risk");
         assert_eq!(warnings.len(), usize::from(reason.is_some()), "{reason:?}: {warnings:?}");
         assert!(reason.is_none_or(|reason| warnings[0].contains(reason)), "{warnings:?}");
+        // Windows drops such a message without a word, so the bridge keeps a copy.
+        assert_eq!(received.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL), reason.is_some(), "{reason:?}");
     }
+}
+
+#[tokio::test]
+async fn a_message_to_another_queue_fails_only_if_its_signature_cannot_have_version_1() {
+    let inward = KeyedBridge::start(&reencryption::route("mode = \"transparent\""), "").await;
+    let cases = [(V1, false, false), (V1, true, false), (V2, false, false), (V2, true, true)];
+    let sent: Vec<_> = (1..)
+        .zip(cases)
+        .map(|(ordinal, (version, is_encrypted, has_zeros))| {
+            let mut message = for_the_machine();
+            (message.user.message_id, message.security) = (ordinal, None);
+            message.user.destination =
+                QueueField::direct(&FormatName::parse_direct(r"OS:bridge01\private$\orders").unwrap());
+            sign(&mut message, version);
+            let field = &mut message.security.as_mut().unwrap().signature;
+            if has_zeros {
+                *field = SecurityItem::new([&[0; 4], &field.data[..]].concat().into());
+            }
+            if is_encrypted {
+                encrypt(&mut message);
+            }
+            message
+        })
+        .collect();
+    inward.send(&sent).await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, "mode = 'transparent'"), "").await;
+    setup.machine.switch_on().await;
+    for (sent, published) in sent.iter().zip(inward.arrived(4).await) {
+        put(&setup, sent, published.headers);
+    }
+    for received in setup.machine.wait_for(2).await {
+        let keys = Keyring::new(&key("qm-other-1024"));
+        let mut body = ClearBody::open(&received, &keys, &any_cipher(), &mut rand::rng()).unwrap();
+        assert_eq!(Authenticity::of(&received, &mut body, &ANY_HASH).unwrap().proof().unwrap().version(), V1);
+    }
+    let depth = |name| setup.bridge.view().queues().iter().find(|it| it.name == name).map(|it| it.messages);
+    until("two have failed", || depth("system$;unsendable") == Some(2)).await;
+    assert!(kept().await.contains("the signature covers the destination"));
 }

@@ -145,7 +145,6 @@ fn table(own: Guid, orders: u32) -> Vec<(String, Example)> {
         format!("PUBLIC={other}"),
         // These routes have security requirements.
         r"DIRECT=OS:bridge01\private$\listed".to_owned(),
-        r"DIRECT=OS:bridge01\private$\signed".to_owned(),
         r"DIRECT=OS:bridge01\private$\sealed".to_owned(),
         r"DIRECT=OS:bridge01\private$\either".to_owned(),
     ] {
@@ -167,7 +166,8 @@ fn table(own: Guid, orders: u32) -> Vec<(String, Example)> {
         (r"DIRECT=OS:bridge01\private$\exact", with(&|example| example.delivery = Some(ExampleDelivery::Recoverable))),
         (r"DIRECT=OS:bridge01\private$\exact", transactional),
         (r"DIRECT=OS:bridge01\private$\listed", listed),
-        (r"DIRECT=OS:bridge01\private$\listed", unlisted),
+        (r"DIRECT=OS:bridge01\private$\listed", unlisted.clone()),
+        (r"DIRECT=OS:bridge01\private$\signed", unlisted),
     ] {
         table.push((name.to_owned(), example));
     }

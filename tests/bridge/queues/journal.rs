@@ -94,6 +94,7 @@ async fn the_journal_of_a_converting_route_gives_windows_the_original_bytes() {
         // Neither conversion may apply.
         let there = inward("orders", "orders", "journal = true") + "body = 'json'\nextension_policy = 'omit'";
         let back = route(&machine.queue("orders"), "", &format!("delivery = '{delivery}'\nbody = 'xml-string'"));
+        let back = back + "[security]\nencrypt = 'none'";
         let setup =
             Setup::new(&format!("[addresses]\nwin01 = '{}'", machine.address), &[("orders", there), ("back", back)]);
         let running = crate::harness::bridge::start(BridgeParts { keyring: keyring(), ..setup.parts().await }).await;

@@ -32,7 +32,7 @@ static object Answer(Consumer consumer, JsonElement delivery)
     }
     catch (RefusedException refusal) when (refusal.InnerException is null)
     {
-        return "refused";
+        return refusal.Message;
     }
 }
 

@@ -4,17 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use lapin::types::{AMQPValue, ShortString};
-use mqbridge::mqqb::wire::{Guid, MultiQueueHeader, QueueField, SecurityItem, UserMessage, WideText};
+use mqbridge::mqqb::wire::{FormatName, Guid, MultiQueueHeader, QueueField, SecurityItem, UserMessage, WideText};
 use mqbridge::security::SignatureVersion::{self, V1, V2, V3};
-use mqbridge::security::{BodyEncryptionKey, Cipher, Provider, SignatureForm};
+use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureForm};
+use rsa::pkcs8::DecodePrivateKey;
+use rsa::{Pkcs1v15Sign, RsaPrivateKey};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use test_support::hex;
 use testkit::SharedBroker;
 
 use super::{TRANSPARENT, declared, output_of};
 use crate::harness::blocking_machine::BlockingMachine;
 use crate::harness::broker::Publisher;
-use crate::harness::process::{BridgeProcess, RETURNING, mqbridge};
+use crate::harness::process::{BridgeProcess, mqbridge};
 use crate::harness::sender::{RawConnection, encoded, now, runtime};
 use crate::harness::setup::{Builder, Setup};
 use crate::harness::streaming_command::{ORDERS, key_file, send, signer};
@@ -24,6 +27,8 @@ const CONSUMER_KEY: &str = "qm-local-2048";
 const BODY: &[u8] = b"an order that fills more than two blocks of AES";
 const LABEL: &str = "order 4711";
 const SIGNED_HEADERS: &str = "msmq-signed-headers";
+/// The one reason for everything that depends on the private key.
+const UNDISCLOSED: &str = "it is encrypted for another key, or does not match its signature";
 const WRAPPED_KEY: &str = "msmq-dest-symm-key";
 
 /// In the order in which one consumer must get them.
@@ -36,6 +41,7 @@ pub(super) static CASES: LazyLock<Vec<Case>> = LazyLock::new(|| {
     cases.versions_and_ciphers();
     cases.queue_lists(&vectors);
     cases.unusual_forms();
+    cases.layouts();
     cases.send_command();
     cases.key_cache();
     cases.wrong_senders();
@@ -51,6 +57,7 @@ pub(super) fn consumer_files() -> [String; 3] {
 pub(super) struct Case {
     pub(super) name: String,
     pub(super) message: AmqpMessage,
+    /// The content, or the reason for a refusal. Null stands for any reason.
     pub(super) answer: Value,
     /// Whether the consumer uses its private key, if that matters.
     pub(super) unwraps: Option<bool>,
@@ -101,19 +108,20 @@ struct Recorder {
 
 impl Recorder {
     fn start(vectors: &[&TestVector]) -> Self {
-        let queue = declared(None);
+        let queue = declared();
         let mut sources: BTreeSet<_> = vectors.iter().map(|vector| route_source(&vector.message)).collect();
         sources.insert(r"queue = 'private$\orders'".to_owned());
         let to = format!("[to]\nconnector = 'rabbit'\nexchange = ''\nrouting_key = '{queue}'\n{TRANSPARENT}");
-        let mut builder = Builder::with_broker(&SharedBroker::uri().unwrap()).settings(RETURNING);
+        // Without a directory, so that only the consumer knows the senders.
+        let mut sender = BlockingMachine::new("win-a");
+        sender.switch_on();
+        let addresses = format!("[addresses]\nwin-a = '{}'", sender.address());
+        let mut builder = Builder::with_broker(&SharedBroker::uri().unwrap()).table(&addresses);
         for (number, from) in sources.iter().enumerate() {
             builder = builder.route(&format!("route-{number}"), &format!("[from]\n{from}\n{to}"));
         }
         let setup = builder.build();
         let user = vectors::message(BODY).user;
-        let mut sender = BlockingMachine::new("win-a");
-        sender.switch_on();
-        setup.know_machine("win-a", user.source_queue_manager, sender.address());
         output_of(mqbridge(&["init", "--id", &user.queue_manager_address.to_string(), "--config"]).arg(setup.config()));
         Self { all: Vec::new(), ordinal: 0, queue, bridge: setup.spawn(), _sender: sender, _setup: setup }
     }
@@ -194,6 +202,59 @@ impl Recorder {
         self.add("absent fields that are not hashed", delivery, verified(V2, "", BODY));
     }
 
+    /// Signs in each way that the specification leaves open, and that the bridge therefore accepts.
+    fn layouts(&mut self) {
+        let guid = Guid::derived(Guid::NULL, "win-b");
+        let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+        let private = QueueField::Private { machine: guid, id: 0xAB };
+        let direct = QueueField::direct(&FormatName::parse_direct(r"OS:win-a\private$\reply").unwrap());
+        let (name, label) = (wide("OS:win-a\\private$\\reply\0"), wide(&format!("{LABEL}\0")));
+        let mut layouts = vec![
+            (&private, wide(&format!("PRIVATE={guid:X}\\000000AB\0"))),
+            (&private, wide(&format!("PRIVATE={guid:X}\\000000AB"))),
+            (&private, wide(&format!("PRIVATE={guid:X}\\AB\0"))),
+            (&private, wide(&format!("PRIVATE={guid}\\000000ab\0"))),
+            (&private, wide(&format!("PRIVATE={guid}\\ab\0"))),
+            (&private, private.to_wire().to_vec()),
+            (&direct, [&wide("DIRECT="), &name[..name.len() - 2]].concat()),
+            (&direct, direct.to_wire().to_vec()),
+            (&direct, [&direct.to_wire()[..], &[0; 2]].concat()),
+            (&direct, name[..name.len() - 2].to_vec()),
+            (&direct, name.clone()),
+        ];
+        layouts.iter_mut().for_each(|(_, queue)| *queue = [&label[..], queue].concat());
+        let admin = [wide("DIRECT="), name].concat();
+        layouts.push((&direct, [&label[..label.len() - 2], &admin].concat()));
+        layouts.push((&QueueField::SameAsAdmin, [&label[..], &admin].concat()));
+        layouts.push((&QueueField::SameAsAdmin, [&label[..], &admin, &admin].concat()));
+        let usual = (&direct, [&label[..], &admin].concat());
+        let cases = layouts
+            .iter()
+            .map(|layout| (layout, ""))
+            .chain(["big-endian", "bare", "ciphertext"].map(|it| (&usual, it)));
+        for (number, ((response, ending), form)) in cases.enumerate() {
+            let mut message = signed(V1, |_| {});
+            message.user.admin = if **response == QueueField::SameAsAdmin { direct.clone() } else { QueueField::None };
+            message.user.response = (*response).clone();
+            new_key(Cipher::Aes256).seal(&mut message).unwrap();
+            let body = if form == "ciphertext" { &message.properties.body[..] } else { BODY };
+            let digest = Sha256::digest([&[0; 20], &7_u32.to_le_bytes()[..], body, ending].concat());
+            let padding = if form == "bare" { Pkcs1v15Sign::new_unprefixed() } else { Pkcs1v15Sign::new::<Sha256>() };
+            let key = RsaPrivateKey::from_pkcs8_pem(str::from_utf8(&vectors::file("keys/user-a-1024.pem")).unwrap());
+            let mut signature = key.unwrap().sign(padding, &digest).unwrap();
+            if form != "big-endian" {
+                signature.reverse();
+            }
+            message.security.as_mut().unwrap().signature = SecurityItem::new(signature.into());
+            let received = vectors::sent(&message);
+            let keys = Keyring::new(&vectors::key(CONSUMER_KEY));
+            let mut body = ClearBody::open(&received, &keys, &vectors::any_cipher(), &mut rand::rng()).unwrap();
+            assert!(Authenticity::of(&received, &mut body, &vectors::ANY_HASH).is_ok(), "layout {number}");
+            let delivery = self.carry(message, None);
+            self.add(&format!("layout {number}"), delivery, verified(V1, LABEL, BODY));
+        }
+    }
+
     fn send_command(&mut self) {
         let cipher = format!("aes256,{}", consumer_files()[0]);
         let replies = format!(r"PRIVATE={}\ab", Guid::derived(Guid::NULL, "win-b"));
@@ -214,7 +275,7 @@ impl Recorder {
             ("a machine's first key", &first, &good, true),
             ("another machine's key", &other, &good, true),
             ("the first key again", &first, &good, false),
-            ("a forgery with a new key", &renewed.with_body(|body| body[0] ^= 1), &json!("refused"), true),
+            ("a forgery with a new key", &renewed.with_body(|body| body[0] ^= 1), &json!(UNDISCLOSED), true),
             ("the first key after the forgery", &first, &good, false),
             ("a renewed key", &renewed, &good, true),
             ("the renewed key again", &renewed, &good, false),
@@ -248,6 +309,13 @@ impl Recorder {
             self.refuse(&format!("a short {header}"), genuine.with_bytes(header, |bytes| bytes.truncate(70)));
             self.refuse(&format!("a wrong {header}"), genuine.with_bytes(header, |bytes| bytes[20..].fill(0xFF)));
         }
+        for (name, message) in [
+            ("a wrong key", genuine.with_bytes(WRAPPED_KEY, |bytes| bytes[20] ^= 1)),
+            ("wrong padding", genuine.with_body(|body| *body.last_mut().unwrap() ^= 1)),
+            ("a wrong block", genuine.with_body(|body| body[0] ^= 1)),
+        ] {
+            self.add(name, message, json!(UNDISCLOSED));
+        }
         self.refuse("no body", genuine.with_body(Vec::clear));
         self.refuse("an incomplete block", genuine.with_body(|body| body.push(0)));
         self.refuse("no headers", AmqpMessage { headers: BTreeMap::new(), ..genuine });
@@ -278,7 +346,7 @@ impl Recorder {
     }
 
     fn refuse(&mut self, name: &str, message: AmqpMessage) {
-        self.add(name, message, json!("refused"));
+        self.add(name, message, Value::Null);
     }
 
     fn add(&mut self, name: &str, message: AmqpMessage, answer: Value) -> &mut Case {

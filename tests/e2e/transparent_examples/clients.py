@@ -61,8 +61,7 @@ def consume(client, queue, count, key_file, *certificate_files):
             message = example.open(headers, body)
             answer = {"version": message.version, "label": message.label, "body": message.body.hex()}
         except consumer.Refused as refusal:
-            assert (refusal.args, refusal.__cause__, refusal.__context__) == ((), None, None)
-            answer = "refused"
+            answer = str(refusal)
         print(json.dumps({"answer": answer, "unwrapped": spy.decrypt.called}))
 
 

@@ -111,8 +111,7 @@ signature_form = \"wire\"
 fn a_route_to_msmq_accepts_all_options() {
     let asking = TO_MSMQ.replace("journal = false", "journal = true").replace("\"recoverable\"", "\"transactional\"");
     for route in [TO_MSMQ, &asking] {
-        let problems = with_directory(route);
-        assert!(matches!(&problems[..], [only] if only.contains("warning: security.sign: ")), "{problems:?}");
+        assert_eq!(with_directory(route), NOTHING);
     }
 }
 
@@ -122,10 +121,8 @@ fn with_directory(route: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_route_that_signs_is_told_what_windows_refuses() {
+fn unusable_settings_for_signing_are_reported() {
     for (security, expected) in [
-        ("sign = true", "7: warning: security.sign: Windows refuses these messages"),
-        ("sign = true", "set security.sign_as to \"account\""),
         ("sign = true\nsign_as = 'account'", "8: security.sign_as: there is no [directory]"),
         ("sign = true\nsign_as = 'anonymous'\nsignature_version = '3.0'", "is not \"1.0\" or \"2.0\""),
         ("signature_version = '2.0'", "7: warning: security.signature_version: has no effect without sign = true"),
@@ -143,8 +140,6 @@ fn invalid_security_settings_are_reported() {
     let reseal = route_to("[security]\nreseal_for = \"warehouse\"\nreseal_as = \"jwe\"");
     assert_eq!(wrong_in_route(&reseal), [format!("routes/orders.toml:7: security.reseal_for: {no_directory}")]);
     assert_eq!(with_directory(&reseal), NOTHING);
-    let bypassed = with_directory(&format!("{reseal}[on_failure]\nrefused = \"exchange:refused\"\n"));
-    assert!(bypassed[0].contains("unencrypted bodies reach the broker"), "{bypassed:?}");
     let passes_on = "a transparent route passes signatures and encryption on unchanged; remove this key, or write mode = \"non-transparent\"";
     let opens_nothing =
         "a transparent route does not decrypt bodies, so it can't re-encrypt them; write mode = \"non-transparent\"";

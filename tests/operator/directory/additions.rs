@@ -268,3 +268,20 @@ fn unusable_certificates_and_keys_are_reported() {
         ]
     );
 }
+
+#[test]
+fn a_large_directory_takes_another_user_unless_the_bridge_would_refuse_the_result() {
+    const LIMIT: usize = 64 << 20;
+    let user = |number| format!("[[user]]\nsid = 'S-1-5-21-1-2-3-{}'\nname = 'CORP\\user{number}'\n", 2000 + number);
+    let users: String = (0..20_000).map(user).collect();
+    assert!(users.len() > 1 << 20);
+    let setup = configured(&users);
+    let add_bob = || add(&setup, &["add-cert", BOB, "@bob.pem", "--name", "bob"]);
+    assert_eq!(add_bob().0, 0);
+    assert_eq!(setup.read().users().len(), 20_001);
+
+    let full = format!("#{}\n", "-".repeat(LIMIT - 2));
+    setup.write("directory.toml", &full);
+    let (code, _, err) = add_bob();
+    assert!(code == 1 && err.contains("was not changed") && text(&setup) == full, "{err}");
+}

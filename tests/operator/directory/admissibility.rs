@@ -21,7 +21,7 @@ fn a_route_that_admits_nothing_is_a_warning() {
     let only_readers = "[[queue]]\npath = 'bridge01\\private$\\orders'\naccess = [\"readers\"]\n";
     let signed = "authenticate = \"required\"";
     for (directory, from, key) in [
-        (ALICE.to_owned(), format!("{signed}\nprivacy = \"required\"{TRANSPARENT}"), "from.authenticate"),
+        (BOB.to_owned(), format!("{signed}\nprivacy = \"required\"{TRANSPARENT}"), "from.authenticate"),
         (String::new(), "privacy = \"required\"\nciphers = [\"rsa512\"]".to_owned(), "from.ciphers"),
         (String::new(), "privacy = \"required\"\nciphers = []".to_owned(), "from.ciphers"),
         (BOB.to_owned(), signed.to_owned(), "from.authenticate"),
@@ -38,7 +38,7 @@ fn a_route_that_admits_nothing_is_a_warning() {
 fn a_route_that_admits_something_is_not_a_warning() {
     let signed = "authenticate = \"required\"";
     for (directory, from) in [
-        (ALICE, format!("{signed}\nprivacy = \"none\"{TRANSPARENT}")),
+        (ALICE, format!("{signed}\nprivacy = \"required\"{TRANSPARENT}")),
         (ALICE, format!("{signed}\nprivacy = \"required\"\nsenders = [\"orders-senders\"]")),
         (WIN01, signed.to_owned()),
         (BOB, format!("privacy = \"required\"\nciphers = []{TRANSPARENT}")),
@@ -55,6 +55,4 @@ fn settings_that_promise_more_than_they_admit_are_warnings() {
         let err = warnings(&setup, &format!("min_hash = \"{hash}\""));
         assert!(err.contains("from.min_hash") && err.contains("always refused"), "{err}");
     }
-    let err = warnings(&setup, &format!("authenticate = \"required\"{TRANSPARENT}"));
-    assert!(err.contains("the route refuses every encrypted message"), "{err}");
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use connector_api::Message;
 
+use super::late_admission::LateAdmission;
 use super::preparation::{PrepareError, PublishPreparer};
-use super::pulled::PulledAdmission;
 use super::reading::DecodedMessage;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::cpu_pool::CpuPool;
@@ -16,7 +16,7 @@ use crate::store::{Position, StoredMessage};
 
 pub(crate) struct DryRun {
     pub(crate) route: Arc<RouteEntry>,
-    pub(crate) admission: PulledAdmission,
+    pub(crate) admission: LateAdmission,
     pub(crate) requests: Requests,
     pub(crate) cpu_pool: CpuPool,
     pub(crate) clock: Clock,

@@ -12,8 +12,8 @@ use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::Sleep;
 
 use super::in_flight::{InFlight, PublishTicket};
+use super::late_admission::LateAdmission;
 use super::machine::{BrokerLink, Event, ForwarderMachine, OnExpiry, OnUnroutable, Settings};
-use super::pulled::PulledAdmission;
 use super::reading::{Cursors, DecodedMessage};
 use super::refusal_exchange::RefusalExchanges;
 use super::reply_attempts::ReplyAttempts;
@@ -35,7 +35,7 @@ pub(crate) struct Forwarder {
     pub(crate) services: Arc<Services>,
     pub(crate) requests: Requests,
     pub(crate) set_aside_handler: SetAsideHandler,
-    pub(crate) pulled: PulledAdmission,
+    pub(crate) admission: LateAdmission,
 }
 
 /// Messages read at once on routes that convert bodies, where even a tiny message can grow to 1 MiB.
@@ -112,7 +112,7 @@ struct ForwarderDriver<'a> {
     services: &'a Services,
     requests: &'a Requests,
     set_aside_handler: &'a SetAsideHandler,
-    pulled: &'a PulledAdmission,
+    admission: &'a LateAdmission,
     machine: ForwarderMachine<DecodedMessage, PublishTicket>,
     cursors: Cursors,
     in_flight: InFlight,
@@ -135,7 +135,7 @@ struct ForwarderDriver<'a> {
 
 impl<'a> ForwarderDriver<'a> {
     fn new(forwarder: &'a Forwarder) -> Self {
-        let Forwarder { route, connector, services, requests, set_aside_handler, pulled } = forwarder;
+        let Forwarder { route, connector, services, requests, set_aside_handler, admission } = forwarder;
         let (name, store, clock) = (&route.config.name, &services.store, services.clock);
         let options = OutletOptions { route: name.clone(), max_in_flight: route.config.to.max_in_flight.into() };
         let mut status = connector.status();
@@ -145,7 +145,7 @@ impl<'a> ForwarderDriver<'a> {
             services,
             requests,
             set_aside_handler,
-            pulled,
+            admission,
             machine: ForwarderMachine::new(forwarder.settings(), link(&mut status)),
             cursors: Cursors::new(Arc::clone(route), store.clone(), clock),
             in_flight: InFlight::new(RefusalExchanges::new(Arc::clone(connector), options.clone(), clock)),

@@ -11,7 +11,7 @@ use std::time::Duration;
 use connector_api::{Fault, FaultKind, Message, Value};
 
 use super::in_flight::PublishTicket;
-use super::pulled::{NotForwarded, PulledAdmission, PulledRefusal};
+use super::late_admission::{LateAdmission, LateRefusal, NotForwarded};
 use super::reading::DecodedMessage;
 use super::set_aside::UndeliverableMessage;
 use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptFailure, DecryptionRequester};
@@ -25,7 +25,7 @@ use crate::bridge::tracking::requests::Requests;
 use crate::bridge::translate::frameworks::UNPARSED;
 use crate::bridge::translate::{
     ConversionResult, DestinationText, ForwardedBody, ProcessedBody, QueueTime, Untranslatable, add_pulled_headers,
-    address_reply, forwarded,
+    address_reply, forwarded, mark_decrypted,
 };
 use crate::config::{BodyPolicy, Brokers, ExtensionPolicy, FailureDestination};
 use crate::mqqb::Moment;
@@ -41,7 +41,7 @@ pub(super) struct PublishPreparer<'a> {
     clock: Clock,
     cpu_pool: &'a CpuPool,
     requests: &'a Requests,
-    pulled: &'a PulledAdmission,
+    admission: &'a LateAdmission,
     /// The recipient's key is looked up once for the burst.
     reencryption: Option<(&'a Reencryptor, ReencryptionKey)>,
     /// Seconds since 1970 (UTC).
@@ -65,7 +65,7 @@ enum StepError<'a> {
         class: MessageClass,
         reason: String,
         destination: &'a FailureDestination,
-        refusal: Option<Box<PulledRefusal>>,
+        refusal: Option<Box<LateRefusal>>,
     },
     Later(Fault),
 }
@@ -82,7 +82,7 @@ impl<'a> PublishPreparer<'a> {
         clock: Clock,
         cpu_pool: &'a CpuPool,
         requests: &'a Requests,
-        pulled: &'a PulledAdmission,
+        admission: &'a LateAdmission,
     ) -> Result<Self, ReencryptError> {
         let reencryption = match &route.handling {
             BodyHandling::NonTransparent { resealer: Some(reencryptor), .. } => {
@@ -95,7 +95,7 @@ impl<'a> PublishPreparer<'a> {
             clock,
             cpu_pool,
             requests,
-            pulled,
+            admission,
             reencryption,
             now: clock.unix_now(),
             handed_over: clock.now(),
@@ -135,12 +135,23 @@ impl<'a> PublishPreparer<'a> {
         }
     }
 
-    /// Returns what is verified about the sender. A pulled message is checked only now.
+    /// Returns what is verified about the sender. A pulled message is checked only now, and so is the signature of one
+    /// that was admitted while its route was transparent.
     async fn admit(&self, stored: &StoredMessage, packet: &StoredPacket) -> Result<AuthenticationFlags, StepError<'a>> {
         let marks = AuthenticationFlags::of_stored(packet.message(), stored.marks);
-        let Some(pulled) = packet.pulled() else { return Ok(marks) };
-        // Boxed, so that its size does not add to the future of every other message.
-        Box::pin(self.pulled.admit(pulled, marks, self.route)).await.map_err(|why| self.not_forwarded(why))
+        // Boxed, so that their size does not add to the future of every other message.
+        let admitted = match packet.pulled() {
+            Some(pulled) => Box::pin(self.admission.admit(pulled, marks, self.route)).await,
+            None if marks.certificate_checked && self.decrypts() => {
+                Box::pin(self.admission.verify(packet.message(), marks, stored.received_at, self.route)).await
+            }
+            None => return Ok(marks),
+        };
+        admitted.map_err(|why| self.not_forwarded(why))
+    }
+
+    const fn decrypts(&self) -> bool {
+        matches!(self.route.handling, BodyHandling::NonTransparent { .. })
     }
 
     async fn translate(
@@ -156,6 +167,9 @@ impl<'a> PublishPreparer<'a> {
             (ProcessedBody { contents, marks }, queue_time(route, self.clock, self.now, stored, message));
         let mut translated = forwarded(message, route, queued, is_repeat, body, &conversion, &mut self.destination)
             .map_err(|why| self.untranslatable(&why))?;
+        if packet.was_encrypted() && self.decrypts() {
+            mark_decrypted(&mut translated, route).map_err(|why| self.rejected(why.to_string()))?;
+        }
         if let ConversionResult::Unread { reason } = &conversion {
             let sets_aside = route.config.to.body.is_some_and(|body| body.policy == BodyPolicy::SetAside);
             if sets_aside || !is_repeat {

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use connector_api::{DeliveryError, Fault, FaultKind};
 use tracing::field::DisplayValue;
 
+use super::late_admission::LateRefusal;
 use super::machine::SetAsideOutcome;
-use super::pulled::PulledRefusal;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::Account;
@@ -42,11 +42,21 @@ pub(crate) struct UndeliverableMessage {
     pub(crate) is_repeat: bool,
     /// The marks of a pulled message whose sender has been proven. They are stored, so that a replay can rely on them.
     pub(crate) proof: Option<u8>,
-    /// Present if it was pulled and not admitted.
-    pub(crate) refusal: Option<Box<PulledRefusal>>,
+    /// Present if it has failed the checks before its publication.
+    pub(crate) refusal: Option<Box<LateRefusal>>,
 }
 
 impl UndeliverableMessage {
+    /// Returns whether the packet has a plaintext that `route` keeps from its broker, or may have one.
+    pub(super) fn is_confidential(&self, route: &RouteEntry) -> bool {
+        let reseals = route.config.reseal.is_some();
+        if !reseals && route.exposed_broker().is_none() {
+            return false;
+        }
+        StoredPacket::read(&self.packet)
+            .map_or(true, |packet| !packet.message().is_encrypted() && (reseals || packet.was_encrypted()))
+    }
+
     /// An unreadable message counts as non-transactional.
     fn is_transactional(&self) -> bool {
         if PulledPacket::is_frame(&self.packet) {

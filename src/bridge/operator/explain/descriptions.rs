@@ -86,6 +86,11 @@ pub(super) fn admits(route: &RouteEntry, max_message: u32) -> Vec<ExplanationRow
         Accepts::Both => line("transactional", "transactional and non-transactional messages"),
     };
     let authenticate = match from.authenticate {
+        Authenticate::Required if matches!(route.handling, BodyHandling::Transparent) => line(
+            "authenticate",
+            "only signed messages with a known certificate; the consumer verifies the signature of an encrypted body",
+        )
+        .otherwise(&Rejection::Unproven { signed: false }),
         Authenticate::Required => line("authenticate", "only signed messages from a verified sender")
             .otherwise(&Rejection::Unproven { signed: false }),
         Authenticate::Optional if matches!(route.handling, BodyHandling::Transparent) => line(
@@ -102,17 +107,15 @@ pub(super) fn admits(route: &RouteEntry, max_message: u32) -> Vec<ExplanationRow
         Privacy::Optional => line("privacy", "encrypted or not"),
     };
     let mut lines = vec![transactional, authenticate, privacy, senders(route)];
-    if route.config.mode == SecurityMode::NonTransparent {
-        let weak = BadSignature::WeakHash { found: HashAlgorithm::Md5, least: route.signatures.min_hash };
-        lines.push(
-            line("min_hash", format!("signatures of {} or better", route.signatures.min_hash))
-                .otherwise(&Rejection::BadSignature(weak)),
-        );
-        if let BodyHandling::NonTransparent { ciphers, .. } = &route.handling {
-            let names: Vec<_> = ciphers.ciphers.iter().map(|cipher| cipher.name()).collect();
-            let is = format!("{}, with RSA keys of {} bits or more", names.join(", "), ciphers.min_key_bits);
-            lines.push(line("ciphers", is).otherwise(&Rejection::Unopened(DecryptError::Cipher(Cipher::Rc4))));
-        }
+    let weak = BadSignature::WeakHash { found: HashAlgorithm::Md5, least: route.signatures.min_hash };
+    lines.push(
+        line("min_hash", format!("signatures of {} or better", route.signatures.min_hash))
+            .otherwise(&Rejection::BadSignature(weak)),
+    );
+    if let BodyHandling::NonTransparent { ciphers, .. } = &route.handling {
+        let names: Vec<_> = ciphers.ciphers.iter().map(|cipher| cipher.name()).collect();
+        let is = format!("{}, with RSA keys of {} bits or more", names.join(", "), ciphers.min_key_bits);
+        lines.push(line("ciphers", is).otherwise(&Rejection::Unopened(DecryptError::Cipher(Cipher::Rc4))));
     }
     lines.extend(trust(route));
     lines.push(
@@ -241,6 +244,15 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
         line("its extension is longer than to.extension_limit", long_extension(route, place)),
         line("its time limit ends in the broker", expiry_in_broker(entry)),
     ];
+    let decrypts = route.mode == SecurityMode::NonTransparent && route.from.privacy != Privacy::None;
+    if let Some(broker) = entry.exposed_broker().filter(|_| decrypts && route.reseal.is_none()) {
+        rows.push(line("it was sent encrypted", format!("it fails, because {broker}")));
+    }
+    let keeps_plaintext = route.reseal.is_some() || entry.is_pulling() && entry.exposed_broker().is_some();
+    if keeps_plaintext && route.refusal_exchanges().next().is_some() {
+        let failed = FailureDestination::SubQueue(FailureDestination::FAILED.to_owned());
+        rows.push(line("its packet would show a confidential body in an exchange", place(&failed)));
+    }
     if is_for_replies {
         let what = "it correlates with no remembered request that has a reply-to (on_failure.refused)";
         rows.insert(0, line(what, place(&route.refused)));
@@ -398,7 +410,7 @@ pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
 fn origin(header: &str) -> &'static str {
     match header {
         "msmq-body-type" => "the type of the body",
-        "msmq-body-crc" => "the checksum of the text",
+        "msmq-body-crc" => "the checksum of the body",
         "msmq-body-form" => "the body format before to.body; here the usual one for the body type",
         "msmq-body-original" => "the encoding of the text before to.body",
         "msmq-body-unread" => "why to.body can't convert such a body",
@@ -416,6 +428,11 @@ fn origin(header: &str) -> &'static str {
         "msmq-sender-id" => "the sender that the message claims",
         "msmq-authenticated" => "whether the bridge verified the signature and the certificate's owner",
         "msmq-certificate-verified" => "the signature was verified with a certificate that has no known owner",
+        "msmq-certificate-checked" => "the certificate is known, and the consumer must verify the signature",
+        "msmq-signature" => "the signature",
+        "msmq-hash-alg" => "the hash algorithm of the signature",
+        "msmq-sender-cert" => "the certificate of the signer",
+        "msmq-signed-headers" => "the fields that the signature covers",
         "msmq-signature-version" => "the version of the signature that was verified",
         "msmq-transaction" => "the sender's transaction",
         "msmq-deadline" => "when the time to be received ends",
@@ -427,7 +444,7 @@ fn origin(header: &str) -> &'static str {
         "msmq-privacy-level" => "the strength of the encryption",
         "msmq-pulled-from" => "the machine and queue that the route pulls from",
         "msmq-arrived" => "when the message reached that queue",
-        "msmq-was-encrypted" => "whether Windows has decrypted the body",
+        "msmq-was-encrypted" => "whether the body was sent encrypted, and has been decrypted",
         "msmq-windows-authenticated" => "whether Windows has accepted the signature",
         name if name.starts_with("msmq-") => "the message",
         _ => "to.headers, or the headers of a framework",

@@ -6,9 +6,9 @@
 
 mod breakdown;
 mod descriptions;
-mod encrypted;
 mod memory;
 mod named;
+mod protection;
 mod pulled;
 mod rehearsal;
 mod stored;
@@ -21,11 +21,11 @@ use std::time::Duration;
 use serde::Serialize;
 
 pub(crate) use self::breakdown::{Breakdown, Extremes};
-pub(crate) use self::encrypted::ExampleEncryption;
 use self::memory::MemoryMedium;
+pub(crate) use self::protection::ExampleEncryption;
 pub(crate) use self::rehearsal::{Rehearsal, RehearsalFindings, RehearsedMessage};
 pub(crate) use self::stored::StoredNames;
-use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptionRequester, SenderTrustLevel};
+use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
@@ -35,19 +35,21 @@ use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::{
     BodyHandling, FIRST_PRIVATE_ID, RouteEntry, RouteServices, RouteTable, RouteTableError, listed_access, private_id,
 };
-use crate::bridge::security_checks::{NotAdmitted, SecurityChecker, SessionLiveness};
+use crate::bridge::security_checks::SecurityChecker;
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::peers::locator::Locator;
 use crate::bridge::services::peers::return_addresses::ReturnAddresses;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored_packet::PulledMessage;
-use crate::bridge::translate::{ForwardedBody, ProcessedBody, add_pulled_headers, address_reply, example_to_amqp};
+use crate::bridge::translate::{
+    ForwardedBody, ProcessedBody, add_pulled_headers, address_reply, example_to_amqp, mark_decrypted,
+};
 use crate::config::{Accepts, Config, Destination, Options, ReturnRoute, Settings, TargetForm, check_sendable};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{
-    BaseHeader, DeliveryMode, FormatName, Frame, Guid, MessageId, Packet, QueueField, Sid, TransactionHeader,
-    TxSequenceId, UserMessage, WideText,
+    BaseHeader, DeliveryMode, FormatName, Frame, Guid, MessageId, Packet, QueueField, SecurityHeader, Sid,
+    TransactionHeader, TxSequenceId, UserMessage, WideText,
 };
 use crate::net::Clock;
 use crate::security::{ClearBody, Keyring, SendKeyCache};
@@ -459,9 +461,7 @@ impl Explainer {
             format_names.retain(|name| !matches!(name, FormatName::Private { .. }));
         }
         let mut message = self.message(name, route, example);
-        if self.must_encrypt(encryption, &message, route).await {
-            notes.push(encrypted::mark(&mut message, route));
-        }
+        notes.extend(self.protect(&mut message, route, encryption).await);
         NameExplanation {
             format_name: name.to_string(),
             verdict: Verdict::Taken,
@@ -542,7 +542,7 @@ impl Explainer {
 
     /// Passes a message through encoding, admission, the security checks and translation, like a real one.
     async fn outcome(&self, message: UserMessage, called: IpAddr) -> ExampleOutcome {
-        let (mut message, size) = match over_the_wire(&message) {
+        let (message, size) = match over_the_wire(&message) {
             Ok(arrived) => arrived,
             Err(why) => return ExampleOutcome::Held { why },
         };
@@ -551,23 +551,10 @@ impl Explainer {
             Ok(route) => route,
             Err(rejection) => return ExampleOutcome::refused(&rejection),
         };
-        let marks = if SecurityChecker::is_needed(&message, &route) {
-            let (_open, mut session) = SessionLiveness::begin();
-            let requester = DecryptionRequester::Sender { address: called, trust_level: SenderTrustLevel::Good };
-            let checked = if message.is_encrypted() {
-                self.check_encrypted(&mut message, &route).await
-            } else {
-                self.checker.examine(&message, &route, requester, &mut session).await
-            };
-            match checked {
-                Ok(examined) => examined.marks,
-                Err(NotAdmitted::Refused(rejection)) => return ExampleOutcome::refused(&rejection),
-                Err(NotAdmitted::Later(why)) => return ExampleOutcome::Held { why },
-            }
-        } else {
-            AuthenticationFlags::default()
-        };
-        self.translated(message, &route, marks, None)
+        match self.check(&self.checker, &message, &route).await {
+            Ok(marks) => self.translated(message, &route, marks, None),
+            Err(why) => why.into(),
+        }
     }
 
     /// Translates an admitted message.
@@ -582,12 +569,19 @@ impl Explainer {
             let (sample, body_type) = sample_body(message.properties.body_type);
             message.properties.set_body(sample.into(), body_type);
         }
+        let is_decrypted = message.is_encrypted() && matches!(route.handling, BodyHandling::NonTransparent { .. });
+        if is_decrypted {
+            message.security.get_or_insert_default().flags &= !SecurityHeader::ENCRYPTED;
+        }
         let contents = match (&route.handling, ClearBody::of(&message)) {
             (BodyHandling::NonTransparent { .. }, Some(body)) => ForwardedBody::Clear(body),
             _ => ForwardedBody::AsItCame,
         };
         match example_to_amqp(&message, route, self.clock.unix_now(), ProcessedBody { contents, marks }) {
             Ok(mut published) => {
+                if is_decrypted && let Err(exposed) = mark_decrypted(&mut published, route) {
+                    return ExampleOutcome::SetAside { why: exposed.to_string() };
+                }
                 if let Some(pulled) = pulled {
                     add_pulled_headers(pulled, &mut published.headers);
                 }

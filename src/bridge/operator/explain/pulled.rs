@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use super::descriptions::{self, line};
-use super::{Example, ExampleOutcome, ExplainError, Explainer, ExplanationRow, NameExplanation, Verdict};
+use super::{
+    Example, ExampleEncryption, ExampleOutcome, ExplainError, Explainer, ExplanationRow, NameExplanation, Verdict,
+};
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
-use crate::bridge::security_checks::NotAdmitted;
+use crate::bridge::security_checks::{NotAdmitted, Occasion};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::config::machines::{PULL_PREFIX, PullSource};
@@ -25,7 +27,9 @@ impl Explainer {
         let direct = DirectName { address: machine.unwrap_or(&direct.address).to_owned(), ..direct.clone() };
         let Some((route, source)) = self.pulling_route(|source| source.is_named(&direct)) else { return Ok(None) };
         let name = FormatName::Direct(if machine.is_some() { source.queue.clone() } else { direct });
-        let message = self.message(&name, &route, example);
+        let mut message = self.message(&name, &route, example);
+        let mut notes = descriptions::notes(&route.config, route.body_reading());
+        notes.extend(self.protect(&mut message, &route, ExampleEncryption::Never).await);
         Ok(Some(NameExplanation {
             format_name: name.to_string(),
             verdict: Verdict::Taken,
@@ -36,7 +40,7 @@ impl Explainer {
             replies: descriptions::replies(&self.return_routes),
             failures: descriptions::failures(&route),
             way: self.way(&name).await?,
-            notes: descriptions::notes(&route.config, route.body_reading()),
+            notes,
         }))
     }
 
@@ -65,7 +69,8 @@ impl Explainer {
             Ok(stored) => stored,
             Err(why) => return ExampleOutcome::SetAside { why },
         };
-        match self.checker.examine_pulled(stored.message(), AuthenticationFlags::default(), route).await {
+        let checker = self.checker.on(Occasion::Pull { marks: AuthenticationFlags::default() });
+        match self.check(&checker, stored.message(), route).await {
             Ok(marks) => self.translated(stored.message().clone(), route, marks, stored.pulled()),
             Err(NotAdmitted::Refused(rejection)) => ExampleOutcome::SetAside { why: rejection.to_string() },
             Err(NotAdmitted::Later(why)) => ExampleOutcome::Held { why },

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::Explainer;
 use super::breakdown::{Breakdown, Extremes};
 use crate::bridge::from_msmq::publishing::dry_run::{DryOutcome, DryRun};
-use crate::bridge::from_msmq::publishing::pulled::PulledAdmission;
+use crate::bridge::from_msmq::publishing::late_admission::LateAdmission;
 use crate::bridge::services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
 use crate::bridge::tracking::requests::Requests;
 use crate::bridge::translate::BODY_UNREAD;
@@ -77,7 +77,7 @@ impl Explainer {
     pub(crate) fn rehearsal(&self, route: &str) -> Option<Rehearsal> {
         let dry_run = DryRun {
             route: Arc::clone(self.admission.routes().by_name(route)?),
-            admission: PulledAdmission { checker: self.checker.clone(), max_message: self.admission.max_message() },
+            admission: LateAdmission { checker: self.checker.clone(), max_message: self.admission.max_message() },
             requests: Requests::empty(),
             cpu_pool: self.cpu_pool.clone(),
             clock: self.clock,

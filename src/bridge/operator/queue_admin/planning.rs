@@ -218,7 +218,7 @@ impl QueueAdmin {
         let admitted_by = reason.as_ref().map_or(from.whole(), |why| &why.origin);
         let has_passed_lists = !candidate.may_be_unchecked()
             && admitted_by.to_lowercase() == route.path()
-            && self.checker.refresh_object(route).await.is_ok()
+            && self.checker.requirements(route).await.is_ok()
             && route.has_same_lists_as_at(received_at, &self.store);
         let marks = candidate.message().map_or_default(|message| AuthenticationFlags::of_stored(message, marks));
         Ok(Occasion::Replay { received_at, marks, has_passed_lists })

@@ -61,10 +61,17 @@ struct StoredQueueIdRecord {
     private_ids: Vec<u32>,
 }
 
+/// The key of the bridge's own record. Neither a queue nor a foreign computer can have it.
+const OWN_MACHINE: &str = ".\\";
 /// Format version. Records of another version are ignored.
 const VERSION: u8 = 1;
 /// Maximum number of former GUIDs or numbers kept per queue.
 const MAX_FORMER_IDS: usize = 16;
+
+/// Returns the name under which an object of a directory is recorded.
+pub(super) fn shown_as(object: &str, directory: &str) -> String {
+    format!("{object} in {directory}")
+}
 
 impl QueueIdRecords {
     /// Loads the records from the store.
@@ -114,6 +121,17 @@ impl QueueIdRecords {
     /// Returns whether the queue was last seen under this name.
     pub(super) fn was_shown(&self, queue: &str, shown_as: &str) -> bool {
         self.known().of.get(queue).is_some_and(|record| record.shown_as.as_deref() == Some(shown_as))
+    }
+
+    /// Returns whether this directory has ever listed the bridge, or one of its queues.
+    pub(super) fn has_any_of(&self, directory: &str) -> bool {
+        let ending = shown_as("", directory);
+        self.known().of.values().filter_map(|record| record.shown_as.as_ref()).any(|name| name.ends_with(&ending))
+    }
+
+    /// Records that a directory lists the bridge itself.
+    pub(super) fn learn_registration(&self, shown_as: &str) {
+        self.learn(OWN_MACHINE, DirectoryQueueIds { shown_as, guid: None, private_id: None });
     }
 
     /// Records a queue's current identifiers. Each belongs to one queue, so it is removed from any previous owner.

@@ -4,6 +4,7 @@ mod frame;
 mod jose;
 mod replay;
 mod request;
+mod sender_protection;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,8 +34,8 @@ use crate::bridge::tracking::ids::renumbering::renumber;
 use crate::bridge::tracking::queues::outgoing::{OutgoingQueueError, OutgoingQueues, QueuePurpose, Retention};
 use crate::bridge::tracking::requests::{PendingRequest, Requests};
 use crate::bridge::translate::{
-    Invalidation, Translated, TranslationContext, Unsendable, check_mode, for_windows, is_signed, pulled_from,
-    returned, why_invalidated, without_copied_response_queue,
+    Translated, TranslationContext, Unsendable, check_mode, for_windows, is_signed, pulled_from, returned,
+    without_copied_response_queue,
 };
 use crate::config::machines::split_origin;
 use crate::config::{BodyPolicy, Destination, Protection};
@@ -51,6 +52,8 @@ pub(crate) struct PreparedPacket {
     /// Why the body could not be converted to the format that the route requests.
     unwritten: Option<String>,
     jwe: JweHandling,
+    /// The change that invalidates the sender's signature, unless that has version 1.0.
+    signature_risk: Option<&'static str>,
     pub(crate) request: Result<Option<PendingRequest>, ReplyError>,
 }
 
@@ -122,7 +125,7 @@ impl Preparer {
 
     /// Warns if the receiver may be unable to decrypt or verify the message.
     fn warn_of_unreadable(&self, incoming: &IncomingMessage, prepared: &PreparedPacket) {
-        let PreparedPacket { message, destination, jwe, .. } = prepared;
+        let PreparedPacket { message, destination, jwe, signature_risk, .. } = prepared;
         let route = &self.route.config.name;
         let foreign_id = incoming.message_id.as_deref();
         if *jwe == JweHandling::ForOtherKey {
@@ -133,23 +136,14 @@ impl Preparer {
                  the receiver, set security.mode = \"transparent\""
             );
         }
-        if self.route.config.protection != Protection::Transparent {
-            return;
-        }
-        match why_invalidated(&incoming.headers, message) {
-            Some(Invalidation { reason, is_certain: true }) => tracing::warn!(
-                event = "signature_invalidated", route = %route, queue = %destination, message_id = %message.id(), foreign_id,
-                reason, "a message is sent with a signature that its receiver will refuse"
-            ),
-            Some(Invalidation { reason, .. }) if !self.route.has_risked_signature.swap(true, Ordering::Relaxed) => {
-                tracing::warn!(
-                    event = "signature_at_risk", route = %route, queue = %destination, message_id = %message.id(), foreign_id,
-                    reason,
-                    "the route changes messages whose signatures it cannot verify; their receiver will refuse them unless \
-                     the signatures have version 1.0"
-                );
-            }
-            _ => {}
+        if let Some(reason) = signature_risk.filter(|_| !self.route.has_risked_signature.swap(true, Ordering::Relaxed))
+        {
+            tracing::warn!(
+                event = "signature_at_risk", route = %route, queue = %destination, message_id = %message.id(), foreign_id,
+                reason,
+                "the route changes messages whose signatures it cannot verify; their receiver will refuse them unless \
+                 the signatures have version 1.0"
+            );
         }
     }
 
@@ -178,13 +172,17 @@ impl Preparer {
         let world = TranslationContext { fresh, now, acks: &self.parts.acks, leads_to };
         check_mode(&incoming.headers, config.protection).map_err(|why| not_transparent(&why, incoming))?;
         let (opened, jwe) = jose::decrypted(incoming, config, &self.parts.decryptor).await?;
+        let is_decrypted = sender_protection::is_decrypted(incoming, config, jwe);
         let incoming = opened.as_ref().unwrap_or(incoming);
-        let (converted, unwritten) = self.convert(incoming, opened.is_some()).await?;
+        let (converted, unwritten) = self.convert(incoming, is_decrypted).await?;
         let incoming = converted.as_ref().unwrap_or(incoming);
         let own_request = without_copied_response_queue(incoming, config, &own_queues);
         let incoming = own_request.as_ref().unwrap_or(incoming);
         let Translated { destination, mut message } =
             returned(incoming, &self.route, &world, &own_queues).map_err(|why| unsendable(&why))?;
+        if is_decrypted && !message.is_encrypted() {
+            self.check_decrypted()?;
+        }
         // An id with the bridge's own GUID could collide with one that it assigns.
         if message.id().source == world.fresh.source || !self.keep_id(number, incoming, &message, &destination).await {
             renumber(&mut message, world.fresh);
@@ -193,13 +191,23 @@ impl Preparer {
             // Boxed, so that its size does not add to the future of every other message.
             Box::pin(self.correlate_by_guid(id, incoming, &destination, &mut message)).await?;
         }
+        let signature_risk = self.check_signature(incoming, &mut message)?;
         let request = self.track_request(incoming, &destination, &mut message, world.fresh);
         let (message, packet) = self.protect(Box::new(message), &destination).await?;
         // Only a replay may stop before it asks for the queue, which makes the same check.
         if number.is_none() {
             self.parts.outgoing.check_destination(&destination, QueuePurpose::Messages).map_err(no_queue)?;
         }
-        Ok(PreparedPacket { marks: self.route.marks(&message), message, packet, destination, unwritten, jwe, request })
+        Ok(PreparedPacket {
+            marks: self.route.marks(&message),
+            message,
+            packet,
+            destination,
+            unwritten,
+            jwe,
+            signature_risk,
+            request,
+        })
     }
 
     /// Checks that the route has the keys with which it signs and encrypts.

@@ -19,6 +19,9 @@ impl Preparer {
         position: Position,
         is_dry_run: bool,
     ) -> Result<(FormatName, Option<Requeue>), ProtectError> {
+        if copy.packet.was_encrypted() {
+            self.check_decrypted()?;
+        }
         let own_queues = self.parts.own_queues.now();
         let context = TranslationContext {
             fresh: self.parts.ordinals.next().await,

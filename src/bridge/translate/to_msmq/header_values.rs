@@ -43,7 +43,7 @@ pub(in crate::bridge::translate) fn integer(headers: &Headers, name: &'static st
     u32::try_from(number).map(Some).map_err(|_| invalid("not between 0 and 4294967295"))
 }
 
-pub(super) fn boolean(headers: &Headers, name: &'static str) -> Result<Option<bool>, Unsendable> {
+pub(in crate::bridge::translate) fn boolean(headers: &Headers, name: &'static str) -> Result<Option<bool>, Unsendable> {
     match headers.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::Bool(flag)) => Ok(Some(*flag)),

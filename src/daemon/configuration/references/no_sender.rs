@@ -2,12 +2,17 @@
 
 use crate::config::{Authenticate, Route};
 use crate::directory::PathName;
-use crate::directory::file::{Snapshot, groups};
+use crate::directory::file::{Snapshot, UserIndex, groups};
 use crate::mqqb::wire::SenderId;
 use crate::security::{AccessList, Groups, Trustee};
 
 /// Returns the configuration key and text of a warning if the route admits no sender. `path` is the route's queue.
-pub(super) fn warning(route: &Route, path: &PathName, snapshot: &Snapshot) -> Option<(&'static str, String)> {
+pub(super) fn warning(
+    route: &Route,
+    path: &PathName,
+    snapshot: &Snapshot,
+    users: &UserIndex<'_>,
+) -> Option<(&'static str, String)> {
     let from = &route.from;
     let of_directory =
         snapshot.queue_by_path(path).filter(|_| from.in_directory).and_then(|queue| queue.access.clone());
@@ -15,8 +20,13 @@ pub(super) fn warning(route: &Route, path: &PathName, snapshot: &Snapshot) -> Op
     let admits = |sender: &SenderId, name: Option<&str>, groups: Groups<'_>| {
         lists.iter().all(|list| list.permit_user(sender, name, groups).is_ok())
     };
+    let is_closed = |list: &&AccessList| !list.entries().iter().any(|entry| entry.trustee.is_general());
+    let candidates = match lists.iter().find(is_closed) {
+        Some(list) => list.entries().iter().map(|entry| users.named_by(&entry.trustee)).collect(),
+        None => vec![users.all()],
+    };
     let admits_user = |must_sign: bool| {
-        snapshot.users().iter().filter(|user| !must_sign || !user.certificates.is_empty()).any(|user| {
+        candidates.iter().copied().flatten().filter(|user| !must_sign || !user.certificates.is_empty()).any(|user| {
             let groups = Groups { names: &groups(user), sids: &user.group_sids };
             admits(&SenderId::Sid(user.sid.clone()), Some(&user.name), groups)
         })

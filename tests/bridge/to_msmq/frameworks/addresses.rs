@@ -156,7 +156,14 @@ async fn the_xml_envelope_of_masstransit_is_translated_unless_a_signature_covers
             let (signature, encryption_key) =
                 (SecurityItem::new(vec![0x51; 128].into()), SecurityItem::new(vec![0xE1; 140].into()));
             let flags = SecurityHeader::ENCRYPTED | SecurityHeader::DATA_PRESENT | SecurityHeader::DEFAULT_PROVIDER;
-            message.security = Some(SecurityHeader { flags, signature, encryption_key, ..SecurityHeader::default() });
+            let sender_certificate = SecurityItem::new(crate::harness::vectors::file("keys/user-a-1024-internal.der"));
+            message.security = Some(SecurityHeader {
+                flags,
+                signature,
+                encryption_key,
+                sender_certificate,
+                ..SecurityHeader::default()
+            });
             let properties = &mut message.properties;
             (properties.privacy_level, properties.encryption_algorithm, properties.hash_algorithm) =
                 (5, 0x6610, 0x8004);

@@ -138,6 +138,8 @@ async fn packing_changes_nothing_that_a_signature_may_cover() {
             (REPLY_TO, "sales"),
             ("msmq-hash-alg", "32772"),
             ("msmq-signature-version", version),
+            // A 2.0 signature for another queue would fail.
+            ("msmq-destination", r"DIRECT=OS:win01\private$\shop"),
         ];
         let back =
             trip.back(with_bytes(with(republished(&published), &changes), "msmq-signature", vec![0x51; 128])).await;

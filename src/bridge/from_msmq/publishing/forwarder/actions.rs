@@ -122,7 +122,7 @@ impl<'a> ForwarderDriver<'a> {
             route.keeps_expired.store(self.connector.keeps_expired(&route.config.name), Ordering::Relaxed);
         }
         let mut preparation =
-            PublishPreparer::begin(route, services.clock, &services.cpu_pool, self.requests, self.pulled)
+            PublishPreparer::begin(route, services.clock, &services.cpu_pool, self.requests, self.admission)
                 .await
                 .map_err(Fault::from);
         let (mut burst, mut tickets) = (Vec::with_capacity(messages.len()), Vec::with_capacity(messages.len()));
@@ -335,6 +335,9 @@ impl<'a> ForwarderDriver<'a> {
             match place {
                 FailureDestination::DeadLetter => moves.push((undeliverable, None)),
                 FailureDestination::SubQueue(name) => moves.push((undeliverable, Some(name.as_str()))),
+                FailureDestination::Exchange(_) if undeliverable.is_confidential(self.route) => {
+                    moves.push((undeliverable, Some(FailureDestination::FAILED)));
+                }
                 FailureDestination::Exchange(name) => self.in_flight.divert(undeliverable, name),
             }
         }

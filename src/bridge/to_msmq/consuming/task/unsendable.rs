@@ -20,6 +20,7 @@ use crate::bridge::services::{Services, tap};
 use crate::bridge::to_msmq::consuming::consumer::TranslationJob;
 use crate::bridge::tracking::deliveries::Fingerprinter;
 use crate::bridge::tracking::queues::refused::RefusedQueue;
+use crate::bridge::translate::is_marked_decrypted;
 use crate::config::Protection;
 use crate::store::{Enqueued, NewMessage, SetAside, StoreError};
 use crate::telemetry::refusal_causes::{Dependency, Fate, RefusalAdvice, RefusalCause};
@@ -90,17 +91,15 @@ impl UnsendableDeliveries {
             return Ok(None);
         };
         let mut message = incoming.clone();
-        // A body that the route encrypts never reaches the disk as plaintext.
-        let is_encrypted = matches!(config.protection, Protection::Own { encrypt: Some(_), .. });
-        if is_encrypted {
-            match self
-                .decryptor
-                .encrypt_for_self(message.body)
-                .await
-                .map_err(|error| Fault::plain(FaultKind::Other, error.to_string()))?
-            {
-                Some(jwe) => message.body = jwe,
-                None => return Ok(None),
+        // A body that the route encrypts, or that was once encrypted, does not reach the disk as plaintext.
+        let must_encrypt = matches!(config.protection, Protection::Own { encrypt: Some(_), .. });
+        let mut is_encrypted = false;
+        if must_encrypt || is_marked_decrypted(incoming) {
+            let jwe = self.decryptor.encrypt_for_self(message.body.clone()).await;
+            match jwe.map_err(|error| Fault::plain(FaultKind::Other, error.to_string()))? {
+                Some(jwe) => (message.body, is_encrypted) = (jwe, true),
+                None if must_encrypt => return Ok(None),
+                None => {}
             }
         }
         let (connector, queue) = (config.from.connector.clone(), config.from.queue.clone());

@@ -1,42 +1,44 @@
-//! Admits pulled messages. They are stored unchecked, so that a refused one keeps its place in the order and its bytes.
+//! Admits the messages that are checked only when they are published. Pulled ones are stored unchecked, so that a refused
+//! one keeps its place in the order and its bytes.
 
+use crate::bridge::encryption::decryptor::DecryptionRequester;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::rejection::{RefusalCode, Rejection};
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::bridge::security_checks::diagnosis::{RefusalDiagnosis, shortened};
-use crate::bridge::security_checks::{NotAdmitted, SecurityChecker};
+use crate::bridge::security_checks::{NotAdmitted, Occasion, SecurityChecker, SessionLiveness};
 use crate::bridge::services::stored_packet::PulledMessage;
 use crate::bridge::translate::sender_id;
-use crate::mqqb::wire::MessageId;
+use crate::mqqb::wire::{MessageId, UserMessage};
 use crate::telemetry::Counters;
 use crate::telemetry::refusal_causes::Fate;
 
 /// The checks that a session runs on arrival, as far as they apply to a message that is already in a queue.
 #[derive(Clone, Debug)]
-pub(crate) struct PulledAdmission {
+pub(crate) struct LateAdmission {
     pub(crate) checker: SecurityChecker,
     /// `queue_manager.max_message`.
     pub(crate) max_message: u32,
 }
 
-/// Why a pulled message is not published.
+/// Why such a message is not published.
 pub(super) enum NotForwarded {
-    Refused(Box<PulledRefusal>),
+    Refused(Box<LateRefusal>),
     /// The route is transparent, so it must not publish a body that Windows may have decrypted.
     Transparent,
     /// The checks cannot be completed now.
     Later(String),
 }
 
-/// The refusal of a pulled message. It is reported once the message is set aside, because that may take many attempts.
-pub(crate) struct PulledRefusal {
+/// The refusal of such a message. It is reported once the message is set aside, because that may take many attempts.
+pub(crate) struct LateRefusal {
     pub(super) terms: RefusalCode,
     pub(super) diagnosis: RefusalDiagnosis,
     id: MessageId,
     sender: Option<String>,
 }
 
-impl PulledAdmission {
+impl LateAdmission {
     /// Returns what the bridge has verified about the sender. `marks` has that of an earlier attempt.
     pub(super) async fn admit(
         &self,
@@ -57,18 +59,39 @@ impl PulledAdmission {
                 Err(NotAdmitted::Refused(rejection)) => rejection,
             }
         };
-        let mut diagnosis = RefusalDiagnosis::of(&rejection, message, Some(&route.config));
-        diagnosis.reason = shortened(diagnosis.reason);
-        Err(NotForwarded::Refused(Box::new(PulledRefusal {
-            terms: rejection.terms(),
-            diagnosis,
-            id: message.id(),
-            sender: message.security.as_ref().and_then(sender_id),
-        })))
+        Err(refused(&rejection, message, route))
+    }
+
+    /// Verifies the signature of a message that a transparent route has admitted at `received_at`.
+    pub(super) async fn verify(
+        &self,
+        message: &UserMessage,
+        marks: AuthenticationFlags,
+        received_at: u64,
+        route: &RouteEntry,
+    ) -> Result<AuthenticationFlags, NotForwarded> {
+        let checker = self.checker.on(Occasion::Replay { received_at, marks, has_passed_lists: true });
+        let (_open, mut session) = SessionLiveness::begin();
+        match checker.examine(message, route, DecryptionRequester::Route, &mut session).await {
+            Ok(result) => Ok(result.marks),
+            Err(NotAdmitted::Later(reason)) => Err(NotForwarded::Later(reason)),
+            Err(NotAdmitted::Refused(rejection)) => Err(refused(&rejection, message, route)),
+        }
     }
 }
 
-impl PulledRefusal {
+fn refused(rejection: &Rejection, message: &UserMessage, route: &RouteEntry) -> NotForwarded {
+    let mut diagnosis = RefusalDiagnosis::of(rejection, message, Some(&route.config));
+    diagnosis.reason = shortened(diagnosis.reason);
+    NotForwarded::Refused(Box::new(LateRefusal {
+        terms: rejection.terms(),
+        diagnosis,
+        id: message.id(),
+        sender: message.security.as_ref().and_then(sender_id),
+    }))
+}
+
+impl LateRefusal {
     /// Logs and counts the refusal. `queue` is where the store keeps the message.
     pub(super) fn report(&self, route: &RouteEntry, counters: &Counters, queue: Option<&str>) {
         let Self { terms, diagnosis, id, sender } = self;
@@ -79,7 +102,7 @@ impl PulledRefusal {
         tracing::warn!(
             event = "message_refused", route = %route.config.name, queue = %route.queue_name, source_machine = %id.source,
             message_id = %id, sender_id = sender.as_deref(), class = %terms.class, outcome = terms.reason,
-            reason = %diagnosis.reason, "pulled message failed, and is kept: {cause} -> {remedy}"
+            reason = %diagnosis.reason, "message failed, and is kept: {cause} -> {remedy}"
         );
     }
 }
