@@ -46,8 +46,8 @@ sealed class SignedFields
         byte delivery = Bits(flags, 5, 2);
         byte journal = Bits(flags, 8, 2);
         properties = [.. Source.ToByteArray(), delivery, priority, journal, acks, .. messageClass, .. bodyType];
-        // The three lists of the MultiQueueFormatHeader (2.2.20.2).
-        byte[] List() => Bits(flags, 23, 1) == 1 ? Take(ReadInt32LittleEndian(Take(12)) - 12) : [];
+        // The three lists of the MultiQueueFormatHeader (2.2.20.2), with their padding.
+        byte[] List() => Bits(flags, 23, 1) == 1 ? [.. Take(ReadInt32LittleEndian(Take(12)) - 12), .. Align()] : [];
         lists = [List(), List(), List()];
     }
 

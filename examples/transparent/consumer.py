@@ -201,7 +201,7 @@ class SignedFields:
         delivery, priority, journal = flags >> 5 & 3, base_flags & 7, flags >> 8 & 3
         self._properties = source + bytes([delivery, priority, journal, acks & 15]) + message_class + body_type
         # The three lists of the MultiQueueFormatHeader (2.2.20.2).
-        self._lists = [self._take(self._read("<I8x")[0] - 12) if flags >> 23 & 1 else b"" for _ in range(3)]
+        self._lists = [self._list() if flags >> 23 & 1 else b"" for _ in range(3)]
 
     def suffixes(self) -> Iterator[tuple[str, bytes]]:
         """Yields each version with the signed bytes after the body (2.5). A signature does not state its version."""
@@ -238,6 +238,10 @@ class SignedFields:
         host = self._hosts[4] = guid or self._hosts[kind]
         number = self._take(4)
         return Queue.by_guid("PRIVATE", host, int.from_bytes(number, "little"), guid + number)
+
+    def _list(self) -> bytes:
+        """Reads a list of queues with its padding."""
+        return self._take(self._read("<I8x")[0] - 12) + self._align()
 
     def _read(self, layout: str) -> tuple[Any, ...]:
         return struct.unpack(layout, self._packet.read(struct.calcsize(layout)))

@@ -200,8 +200,8 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
         "unacknowledged messages are sent again; if a machine keeps failing, mqbridge status shows it with the remedy"),
     ("sessions_limited", Loss::Nothing, IN_SENTENCE),
     ("signature_at_risk", Loss::Possible,
-        "if messages are missing, take them from system$;journal, and change the route to keep the signed value that \
-         the field \"reason\" names; if they arrive, set to.journal = false"),
+        "if messages are missing, let the route keep the signed value that the field \"reason\" names, and save their \
+         copies with mqbridge queue export 'system$;journal' FILE; if they arrive, set to.journal = false"),
     ("signature_unproven", Loss::Nothing,
         "if the consumer needs a proven sender, register the sender's certificate in the directory"),
     ("signature_unread", Loss::Nothing,

@@ -59,7 +59,7 @@ fn the_python_consumer_prints_what_it_accepts_and_keeps_the_rest() {
     until("the consumer has printed all", || fs::read_to_string(&output).unwrap() == expected);
     let uri = SharedBroker::uri().unwrap();
     let kept = runtime().block_on(async { Publisher::connect(&uri).await.take(&refused, 2).await });
-    for ((kept, _), sent) in kept.iter().zip(sent) {
+    for (kept, sent) in kept.iter().map(|it| &it.0).zip(sent) {
         let key = &kept.properties.headers().as_ref().unwrap().inner()["msmq-dest-symm-key"];
         assert_eq!((&kept.data, key), (&sent.body, &sent.headers["msmq-dest-symm-key"]));
     }

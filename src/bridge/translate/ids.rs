@@ -9,7 +9,7 @@ use crate::bridge::services::guid_ids::guid_of;
 use crate::mqqb::wire::{MessageId, UserMessage};
 
 /// The header with the MSMQ message ID, if the property has its GUID.
-const MESSAGE_ID: &str = "msmq-message-id";
+pub(super) const MESSAGE_ID: &str = "msmq-message-id";
 
 /// Applies `to.message_id = "guid"`.
 pub(super) fn use_guid(message: &UserMessage, amqp: &mut Message) {

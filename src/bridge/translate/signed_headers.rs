@@ -192,7 +192,8 @@ pub(in crate::bridge) fn why_invalidated(headers: &Headers, message: &UserMessag
             "the signature covers the source machine, and the message was given an ID of this bridge"
         }
         V2 if text(headers, "msmq-destination").is_some_and(is_redirected) => {
-            "the signature covers the destination, and to.queue is a different queue; see security.keep_destination"
+            "the signature covers the destination, and to.queue is a different queue (security.keep_destination \
+             helps if only the machine differs)"
         }
         V3 if headers.get("msmq-extension-omitted").is_some() => {
             "the signature covers the extension, which was longer than to.extension_limit"

@@ -161,23 +161,20 @@ async fn a_route_to_windows_needs_the_key_encrypt() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reply_with_copied_headers_passes_and_the_request_itself_does_not() {
     let request = request().await;
-    for (has_own_id, has_own_body, destination, passes) in [
-        (true, true, REPLIES, true),
-        (false, true, REPLIES, true),
-        (true, false, REPLIES, true),
-        (true, true, ELSEWHERE, true),
-        (false, false, REPLIES, false),
-        (true, false, ELSEWHERE, false),
-        (false, true, ELSEWHERE, false),
+    let same = request.clone();
+    let changed = IncomingMessage { body: Bytes::from("CANARY: another body"), ..request.clone() };
+    let correlated = |it: &IncomingMessage| IncomingMessage { message_id: None, ..it.clone() };
+    let headers_only = |it: &IncomingMessage| IncomingMessage { correlation_id: None, ..correlated(it) };
+    for (what, delivery, destination, passes) in [
+        ("a reply with the headers", headers_only(&changed), REPLIES, true),
+        ("a reply with all properties", changed.clone(), REPLIES, true),
+        ("a reply to an agreed queue", correlated(&changed), ELSEWHERE, true),
+        ("the request on its way back", same.clone(), REPLIES, false),
+        ("its body under another id", correlated(&same), REPLIES, false),
+        ("a changed request with all properties", changed.clone(), ELSEWHERE, false),
+        ("a changed request with the headers", headers_only(&changed), ELSEWHERE, false),
     ] {
-        let message_id = request.message_id.clone().filter(|_| !has_own_id);
-        let body = if has_own_body { Bytes::from("CANARY: the reply") } else { request.body.clone() };
-        let delivery = IncomingMessage { message_id, body, ..request.clone() };
-        assert_eq!(
-            relay(&delivery, destination, "").await.is_some(),
-            passes,
-            "{has_own_id} {has_own_body} {destination}"
-        );
+        assert_eq!(relay(&delivery, destination, "").await.is_some(), passes, "{what}");
     }
 }
 

@@ -71,7 +71,7 @@ impl MessageGenerator {
         properties.class = MessageClass(self.pick([0, 1, 0x0123, 0x4000, 0x8006, 0xFFFF]));
         properties.correlation_id = self.correlation_id();
         properties.app_specific = self.pick([0, 1, 1 << 31, u32::MAX]);
-        properties.label = self.label(is_encrypted);
+        properties.label = self.label();
         let extension = self.bytes(300);
         properties.extension = self.pick([Bytes::new(), Bytes::from_static(b"valid UTF-8"), extension]);
         let plaintext = self.bytes(100);
@@ -125,8 +125,8 @@ impl MessageGenerator {
         MessageId { source, ordinal: self.pick([0, 1, u32::MAX]) }.to_wire()
     }
 
-    /// Picks a label. A bridge that verifies signatures refuses a NUL in the label, hence `may_have_nul`.
-    fn label(&mut self, may_have_nul: bool) -> Option<WideText> {
+    /// Picks a label. A bridge refuses a signed message with a NUL in its label.
+    fn label(&mut self) -> Option<WideText> {
         let text = |text: &str| Some(WideText::from_text(text));
         self.pick([
             None,
@@ -134,7 +134,7 @@ impl MessageGenerator {
             text(" Grüße 🙂\r\n"),
             text(&"€".repeat(249)),
             WideText::from_wire(Bytes::from_static(b"a\0\x00\xD8b\0")),
-            text(if may_have_nul { "a\0b" } else { "\u{FEFF}" }),
+            text("\u{FEFF}"),
         ])
     }
 

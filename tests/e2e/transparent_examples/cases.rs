@@ -7,8 +7,8 @@ use lapin::types::{AMQPValue, ShortString};
 use mqbridge::mqqb::wire::{FormatName, Guid, MultiQueueHeader, QueueField, SecurityItem, UserMessage, WideText};
 use mqbridge::security::SignatureVersion::{self, V1, V2, V3};
 use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureForm};
+use rsa::Pkcs1v15Sign;
 use rsa::pkcs8::DecodePrivateKey;
-use rsa::{Pkcs1v15Sign, RsaPrivateKey};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use test_support::hex;
@@ -240,7 +240,7 @@ impl Recorder {
             let body = if form == "ciphertext" { &message.properties.body[..] } else { BODY };
             let digest = Sha256::digest([&[0; 20], &7_u32.to_le_bytes()[..], body, ending].concat());
             let padding = if form == "bare" { Pkcs1v15Sign::new_unprefixed() } else { Pkcs1v15Sign::new::<Sha256>() };
-            let key = RsaPrivateKey::from_pkcs8_pem(str::from_utf8(&vectors::file("keys/user-a-1024.pem")).unwrap());
+            let key = rsa::PrivateKey::from_pkcs8_pem(str::from_utf8(&vectors::file("keys/user-a-1024.pem")).unwrap());
             let mut signature = key.unwrap().sign(padding, &digest).unwrap();
             if form != "big-endian" {
                 signature.reverse();

@@ -165,7 +165,8 @@ fn invalid_security_settings_are_reported() {
         (
             format!("{PLAIN_TO_MSMQ}[security]\nencrypt = \"des\"\n"),
             vec![
-                "7: security.encrypt: \"des\" is not \"aes128\", \"aes192\", \"aes256\", \"rc2\" or \"rc4\"".to_owned(),
+                "7: security.encrypt: \"des\" is not \"aes128\", \"aes192\", \"aes256\", \"rc2\", \"rc4\" or \"none\""
+                    .to_owned(),
             ],
         ),
     ] {

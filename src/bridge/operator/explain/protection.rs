@@ -69,7 +69,7 @@ impl Explainer {
                     None => None,
                 };
                 let wrong = if user.is_some() { WrongOwner::OtherCertificate } else { WrongOwner::UnknownSender };
-                let (certificate, has_directory) = (format!("{sid} in this example"), directory.is_some());
+                let (certificate, has_directory) = ("nobody that the directory lists".to_owned(), directory.is_some());
                 let mut outcome = Err(Rejection::WrongOwner { wrong, certificate, has_directory }.into());
                 for certificate in user.iter().flat_map(|user| &user.certificates) {
                     if outcome.is_err() {
@@ -125,7 +125,7 @@ fn encrypt(message: &mut UserMessage, route: &RouteEntry) -> String {
 fn sign(message: &mut UserMessage) -> String {
     let security = message.security.get_or_insert_default();
     let note = match security.sender() {
-        Ok(SenderId::Sid(sid)) => format!("this message is signed by {sid}, with a certificate from the directory"),
+        Ok(SenderId::Sid(sid)) => format!("this message is signed by {sid}"),
         _ => "this message is signed by a sender that the route admits; --sender checks a particular one".to_owned(),
     };
     security.flags |= SecurityHeader::DEFAULT_PROVIDER | SecurityHeader::DATA_PRESENT;

@@ -51,7 +51,8 @@ impl Preparer {
         if is_certain {
             return Err(ProtectError::refused(
                 format!("its receiver would refuse it: {reason}"),
-                "keep that field, or let the sender make 1.0 signatures, or use a non-transparent route",
+                "let the route keep what the sender has signed, or use a non-transparent route, or let the sender make 1.0 \
+                 signatures",
             ));
         }
         // A receiver reports only the refusal of a transaction. The one version that can still be valid, 1.0, does not
