@@ -222,7 +222,9 @@ impl Recorder {
             (&direct, name[..name.len() - 2].to_vec()),
             (&direct, name.clone()),
         ];
-        layouts.iter_mut().for_each(|(_, queue)| *queue = [&label[..], queue].concat());
+        for (_, queue) in &mut layouts {
+            *queue = [&label[..], queue].concat();
+        }
         let admin = [wide("DIRECT="), name].concat();
         layouts.push((&direct, [&label[..label.len() - 2], &admin].concat()));
         layouts.push((&QueueField::SameAsAdmin, [&label[..], &admin].concat()));
