@@ -10,7 +10,7 @@ use test_support::packets;
 use test_support::wait::eventually;
 
 use super::fixture::GuardedBridge;
-use super::{SID_A, log, numbered, sealed, sealing_key};
+use super::{SID_A, log, numbered, sealed};
 use crate::harness::bridge;
 use crate::harness::setup::{Builder, inward};
 use crate::harness::vectors::{certificate, key, message, signed};
@@ -69,18 +69,6 @@ async fn the_line_that_a_refusal_names_admits_the_message() {
         setup.send(&[message]).await;
         assert_eq!(setup.wait_for(1).await[0].body.bytes(), b"order".as_slice());
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_transparent_route_says_why_it_cannot_verify_a_signed_and_encrypted_message() {
-    let setup =
-        GuardedBridge::start("", "[security]\nmode = \"transparent\"\n[from]\nauthenticate = \"required\"").await;
-    let both = sealed(signed(b"order", SignatureVersion::V2), &sealing_key("qm-other-1024", Cipher::Aes256));
-    let logged = refusal(&setup, both, 26_101).await;
-    assert!(logged.contains("is signed and encrypted, and a transparent route can't verify"), "{logged}");
-    assert!(!logged.contains("not signed"), "{logged}");
-    let unsigned = sealed(message(b"order"), &sealing_key("qm-other-1024", Cipher::Aes256));
-    assert!(refusal(&setup, unsigned, 26_102).await.contains("the message is not signed"));
 }
 
 /// `Place(7)` in the framing and the binary XML of `netMsmqBinding`.

@@ -148,19 +148,20 @@ async fn without_trust_the_issuer_is_not_checked() {
     judge(&GuardedBridge::start("insecure_nacks = true", "authenticate = \"required\"").await, cases(REFUSED)).await;
 }
 
-/// A transparent route verifies unencrypted messages, including their certificate chain.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transparent_route_checks_trust_when_it_can_verify() {
+async fn a_transparent_route_checks_trust_whether_or_not_it_can_verify() {
     let pki = authorities();
     let from = format!("\n[security]\nmode = \"transparent\"\n[from]\n{}", trusting(&pki, &["root"]));
     let setup = GuardedBridge::start("insecure_nacks = true", &from).await;
     let stranger = issued(&pki, &LEAF, Some(("stranger", "qm-local-2048")));
-    let mut sealed = of_nobody("partner-2048", &stranger);
-    super::sealing_key("qm-other-1024", mqbridge::security::Cipher::Aes256).seal(&mut sealed).unwrap();
+    let trusted = issued(&pki, &LEAF, ROOT);
+    let key = super::sealing_key("qm-other-1024", mqbridge::security::Cipher::Aes256);
+    let sealed = |certificate| super::sealed(of_nobody("partner-2048", certificate), &key);
     let cases = vec![
-        ("trusted and clear", of_nobody("partner-2048", &issued(&pki, &LEAF, ROOT)), VERIFIED),
+        ("trusted and clear", of_nobody("partner-2048", &trusted), VERIFIED),
         ("untrusted and clear", of_nobody("partner-2048", &stranger), REFUSED),
-        ("untrusted and sealed", sealed, NOTHING_PROVEN),
+        ("trusted and sealed", sealed(&trusted), NOTHING_PROVEN),
+        ("untrusted and sealed", sealed(&stranger), REFUSED),
     ];
     judge(&setup, cases).await;
 }
