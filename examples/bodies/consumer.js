@@ -33,7 +33,7 @@ async function main(uri, orders, receipts) {
     const receipt = { Receipt: { OrderId: Number(order.Id), Text: `Node thanks ${order.Customer}` } };
     const answer = { correlationId: message.properties.messageId, persistent: true };
     channel.sendToQueue(receipts, Buffer.from(JSON.stringify(receipt)), answer, (error) =>
-      error ? channel.nack(message) : channel.ack(message));
+      error ? channel.reject(message, true) : channel.ack(message));
   });
 }
 
