@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use connector_api::QueueDeclaration;
-use connector_management::Keys;
+use connector_management::{KeyIndex, Keys};
 
 use super::address::{escape, exchange_and_key, exchange_of, queue_of};
 use super::connector::Connectors;
@@ -78,7 +78,7 @@ impl Route {
         if self.to.is_path(&key) {
             (exchange, key) = split_path(&self.pattern_with(escape))?;
         }
-        let keys = if key.contains(VARIABLE) { Keys::Like(binding_key(&key)) } else { Keys::One(key) };
+        let keys = if key.contains(VARIABLE) { Keys::Like(topic_pattern(&key)) } else { Keys::One(key) };
         (!exchange.contains(VARIABLE)).then_some((exchange, keys))
     }
 
@@ -142,11 +142,23 @@ fn queue(name: &str) -> QueueDeclaration {
 
 /// Returns a topic pattern that matches all keys of a route. A value may contain dots, so its word becomes `#`, not
 /// `*`.
-fn binding_key(pattern: &str) -> String {
+fn topic_pattern(pattern: &str) -> String {
     let any = QueueDeclaration::ANY_KEY;
     let mut words: Vec<_> = pattern.split('.').map(|word| if word.contains(VARIABLE) { any } else { word }).collect();
     words.dedup_by(|one, other| *one == any && *other == any);
     words.join(".")
+}
+
+/// Returns the key with which a route binds its queue. RabbitMQ refuses more than two `#` since 4.3.5, so such a
+/// pattern ends at its second, which also matches the rest.
+fn binding_key(pattern: &str) -> String {
+    let pattern = topic_pattern(pattern);
+    let words: Vec<_> = pattern.split('.').collect();
+    let wildcards: Vec<_> = (0..words.len()).filter(|index| words[*index] == QueueDeclaration::ANY_KEY).collect();
+    match wildcards[..] {
+        [_, second, _, ..] => words[..=second].join("."),
+        _ => pattern,
+    }
 }
 
 /// Returns a warning for each route whose declared queue would also get the messages of another route.
@@ -159,21 +171,11 @@ pub(super) fn shared_bindings<'a>(routes: &'a [Route], options: &Options) -> Vec
     }
     let mut warnings = Vec::new();
     for ((_, exchange), routes) in by_exchange {
-        // Thousands of routes can share an exchange, so compare only those whose keys can begin alike.
-        let mut by_first_word = HashMap::<_, Vec<_>>::new();
-        for entry @ (_, Keys::One(key) | Keys::Like(key)) in &routes {
-            by_first_word.entry(first_word(key)).or_default().push(entry);
-        }
-        for (route, _) in &routes {
+        let routes = KeyIndex::new(routes, |(_, keys)| keys.as_str());
+        for (route, _) in routes.values() {
             let binding = binding_key(&route.key_pattern());
-            let first = first_word(&binding);
             let is_other = |(other, keys): &&(&Route, Keys)| other.name != route.name && keys.may_match(&binding);
-            let other = match first {
-                None => routes.iter().find(is_other),
-                Some(_) => {
-                    [first, None].iter().filter_map(|word| by_first_word.get(word)).flatten().copied().find(is_other)
-                }
-            };
+            let other = routes.candidates(&Keys::of_pattern(&binding)).find(is_other);
             warnings.extend(other.map(|(other, _)| {
                 let text = format!(
                     "the route's queue is bound to exchange {} with {}, so it also gets messages of route {}; begin each \
@@ -188,11 +190,6 @@ pub(super) fn shared_bindings<'a>(routes: &'a [Route], options: &Options) -> Vec
         }
     }
     warnings
-}
-
-/// Returns the first word of a topic pattern, unless it is a wildcard.
-fn first_word(pattern: &str) -> Option<&str> {
-    pattern.split('.').next().filter(|word| !["#", "*"].contains(word))
 }
 
 /// Returns an error message if the route can't use `declare = true`.
@@ -275,6 +272,19 @@ mod tests {
             ("orders.\0", "orders.#"),
             ("a-\0.\0.b", "#.b"),
             ("a..\0.b.\0", "a..#.b.#"),
+        ] {
+            assert_eq!(binding_key(pattern), key);
+        }
+    }
+
+    #[test]
+    fn a_binding_with_more_than_two_wildcards_ends_at_the_second() {
+        for (pattern, key) in [
+            ("a.\0.b.\0.c.\0", "a.#.b.#"),
+            ("\0.a.\0.b.\0.c.\0.d", "#.a.#"),
+            ("#.a.\0.b.\0", "#.a.#"),
+            ("a.\0.b.\0.c", "a.#.b.#.c"),
+            ("a#.\0.\0.b.\0.c", "a#.#.b.#.c"),
         ] {
             assert_eq!(binding_key(pattern), key);
         }

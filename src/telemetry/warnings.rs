@@ -132,7 +132,7 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
         "nothing is lost; if this recurs, check the broker or raise the queue's lock duration"),
     ("log_lines_lost", Loss::Nothing, IN_SENTENCE),
     ("management_incomplete", Loss::Nothing,
-        "messages are not affected; fix the error that the field \"reason\" gives, or check those settings yourself"),
+        "messages still flow; follow the advice in the field \"reason\", or check those settings yourself"),
     ("memory_unshielded", Loss::Nothing, "permit the system calls prctl and setrlimit for the bridge, and restart it"),
     ("message_dead_lettered", Loss::Nothing, REPLAY),
     ("message_discarded", Loss::Discarded, IN_SENTENCE),

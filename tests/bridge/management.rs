@@ -61,13 +61,14 @@ async fn in_flight(setup: &Setup, running: &RunningBridge, expected: usize) -> u
 #[tokio::test]
 async fn ordered_messages_wait_for_each_confirm_only_in_doubt() {
     let rejecting = json!({ "x-max-length": 5, "x-overflow": "reject-publish" });
-    let cases: [(Change<'_>, usize); 7] = [
+    let cases: [(Change<'_>, usize); 8] = [
         (&|_| {}, 5),
         (&|api| api.queues(&[("q", rejecting.clone())]), 1),
         (&|api| api.routing(&[("orders", "headers")], &[("orders", "", "q")]), 1),
         (&|api| api.queues(&[]), 1),
         (&|api| api.queues(&[("q", json!({ "x-queue-type": "other" }))]), 1),
-        (&|api| api.set("overview", json!({ "rabbitmq_version": "4.3.0" })), 1),
+        (&|api| api.set("overview", json!({ "rabbitmq_version": "4.4.0" })), 5),
+        (&|api| api.set("overview", json!({ "rabbitmq_version": "5.0.0" })), 1),
         (&|api| api.answer("policies", Answer::Raw(String::new())), 1),
     ];
     for (to, (change, expected)) in ["", "strict_order = true"].into_iter().flat_map(|to| cases.map(|case| (to, case)))
@@ -105,13 +106,14 @@ async fn after_a_negative_confirm_the_route_waits_although_the_api_is_silent() {
 async fn the_log_says_once_what_the_api_does_not_show() {
     thread_log::install();
     let api = api();
-    api.set("overview", json!({ "rabbitmq_version": "4.3.0" }));
+    api.set("overview", json!({ "rabbitmq_version": "5.0.0" }));
     let setup = setup(&api, "");
     let running = setup.start().await;
     read_again(&api).await;
     read_again(&api).await;
     let lines = thread_log::take_lines("management_incomplete");
-    assert!(lines.len() == 1 && lines[0].contains("RabbitMQ 4.3 were not tested"), "{lines:?}");
+    assert!(lines.len() == 1 && lines[0].contains("the rules of RabbitMQ 5.0"), "{lines:?}");
+    assert!(lines[0].contains("use RabbitMQ 3.10 to 4.x") && !lines[0].contains("fix the error"), "{lines:?}");
     running.crash().await;
 }
 
@@ -147,6 +149,51 @@ fn check(version: &str, arguments: &Value, route: &str) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
+/// Returns all that `check --online` prints.
+fn check_text(api: &FakeManagement, routes: &[(&str, &str)]) -> String {
+    let section = format!("[connectors.rabbit.management]\nurl = '{}'", api.url());
+    let setup = Setup::with_broker(NO_BROKER, &section, routes);
+    let output = mqbridge(&["check", "--online", "--config"]).arg(setup.config()).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(text.contains("read bindings and policies"), "{text}");
+    text
+}
+
+#[test]
+fn on_every_known_version_only_a_rejecting_queue_makes_a_route_wait() {
+    let api = api();
+    let rejecting = json!({ "x-queue-type": "quorum", "x-max-length": 5, "x-overflow": "reject-publish" });
+    api.queues(&[("open", json!({ "x-queue-type": "quorum" })), ("limited", rejecting)]);
+    let [open, limited] = ["open", "limited"].map(|name| route(name, "", name, "transactional = true", ""));
+    for (version, is_known) in
+        [("3.9.29", false), ("3.12.14", true), ("4.0.9", true), ("4.3.5", true), ("4.10.0", true), ("5.0.0", false)]
+    {
+        api.set("overview", json!({ "rabbitmq_version": version }));
+        let text = check_text(&api, &[("open", &open), ("limited", &limited)]);
+        let found =
+            ["route limited: waits", "route open: waits", "does not know the rules"].map(|it| text.contains(it));
+        assert_eq!(found, [true, !is_known, !is_known], "{version}\n{text}");
+    }
+}
+
+#[test]
+fn a_further_binding_of_a_declared_queue_is_not_reported() {
+    let api = api();
+    api.queues(&[("orders", json!({})), ("pay", json!({}))]);
+    let bindings = [
+        ("shop", "orders.#.a.#", "orders"),
+        // Version 0.7.0 has declared this one, and the service the next.
+        ("shop", "orders.#.a.#.b.#", "orders"),
+        ("shop", "*.eu.#", "orders"),
+        ("shop", "pay.#", "pay"),
+    ];
+    api.routing(&[("shop", "topic")], &bindings);
+    let declaring = |name, key| format!("declare = true\n{}", route(name, "shop", key, "transactional = true", ""));
+    let orders = declaring("orders", "orders.{label}.a.{class}.b.{app_specific}");
+    let text = check_text(&api, &[("orders", &orders), ("pay", &declaring("pay", "pay.{label}"))]);
+    assert!(["queue \"orders\"", "DELETE", "waits for each"].iter().all(|it| !text.contains(it)), "{text}");
+}
+
 #[test]
 fn a_risk_is_promised_until_the_api_excludes_it() {
     let risks = [
@@ -163,7 +210,8 @@ fn a_risk_is_promised_until_the_api_excludes_it() {
     for (version, arguments, route, expected) in [
         ("4.2.5", &declared, back("q"), [false; 4]),
         ("4.2.5", &declared, back("missing"), [true; 4]),
-        ("4.3.0", &declared, back("q"), [true; 4]),
+        ("4.3.5", &declared, back("q"), [false; 4]),
+        ("5.0.0", &declared, back("q"), [true; 4]),
         ("4.2.5", &json!({ "x-dead-letter-exchange": "dead" }), back("q"), [false, true, true, false]),
         ("4.2.5", &declared, route("orders", "", "q", "", ""), [false; 4]),
         ("4.2.5", &declared, route("orders", "", "{label}", "", ""), [true, true, false, false]),

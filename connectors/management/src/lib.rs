@@ -6,6 +6,7 @@
 mod client;
 mod dead_letters;
 mod error;
+mod key_index;
 mod queue;
 mod reach;
 mod responses;
@@ -15,6 +16,7 @@ mod topology;
 pub use self::client::{ApiUrl, Client, Login};
 pub use self::dead_letters::RestingPlace;
 pub use self::error::{ReadError, UrlError};
+pub use self::key_index::KeyIndex;
 pub use self::queue::Queue;
 pub use self::reach::Reach;
 pub use self::topic::Keys;

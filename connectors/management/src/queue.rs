@@ -43,7 +43,7 @@ pub(crate) enum Doubt {
     Down,
     NotRunning,
     UnknownType,
-    UntestedVersion,
+    UnknownVersion,
     UnlistedPolicy,
     /// Only statistics show whether it has an operator policy, and they are missing or seconds old.
     OperatorPolicy,
@@ -54,6 +54,24 @@ pub(crate) enum Overflow {
     DropHead,
     Reject,
     RejectAndDeadLetter,
+}
+
+/// What a policy says about a full queue.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct OverflowRule {
+    has_limit: bool,
+    rejects: bool,
+}
+
+impl OverflowRule {
+    pub(crate) fn of(Table(policy): &Table) -> Self {
+        let has_limit = LENGTH_LIMITS.iter().any(|key| policy.contains_key(*key));
+        Self { has_limit, rejects: policy.get("overflow").is_some_and(rejects) }
+    }
+}
+
+fn rejects(overflow: &Value) -> bool {
+    overflow != "drop-head"
 }
 
 impl Queue {
@@ -172,20 +190,16 @@ impl Queue {
             Some(Doubt::Down | Doubt::NotRunning) => "is not running",
             Some(Doubt::UnknownType) => "has a type that the bridge does not know",
             _ if self.when_full().is_some_and(|it| it != Overflow::DropHead) => "may reject messages when it is full",
-            Some(Doubt::UntestedVersion) => "is on a version of RabbitMQ whose rules were not tested",
+            Some(Doubt::UnknownVersion) => "is on a version of RabbitMQ that the bridge does not know",
             Some(Doubt::UnlistedPolicy) => "has a policy that the API does not list",
             Some(Doubt::OperatorPolicy) => "may have an operator policy that makes it reject messages",
             None => return None,
         })
     }
 
-    /// Returns whether one of `policies`, as its operator policy, could make it reject messages.
-    pub(crate) fn could_reject_with<'a>(&self, mut policies: impl Iterator<Item = &'a Table>) -> bool {
-        let rejects = |overflow: &Value| overflow != "drop-head";
-        policies.any(|Table(policy)| {
-            let is_limited = self.has_length_limit() || LENGTH_LIMITS.iter().any(|key| policy.contains_key(*key));
-            is_limited && self.values("overflow").chain(policy.get("overflow")).any(rejects)
-        })
+    /// Returns whether an operator policy with this rule could make it reject messages.
+    pub(crate) fn could_reject_with(&self, rule: OverflowRule) -> bool {
+        (rule.has_limit || self.has_length_limit()) && (rule.rejects || self.values("overflow").any(rejects))
     }
 
     /// Returns `None` if it has no length limit.

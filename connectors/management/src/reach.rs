@@ -50,6 +50,8 @@ pub(crate) struct Search<'a> {
     pub(crate) arrivals: Vec<(&'a Queue, Share)>,
     entered: HashMap<(&'a str, Share), bool>,
     is_complete: bool,
+    #[cfg(test)]
+    comparisons: usize,
 }
 
 impl Topology {
@@ -62,8 +64,15 @@ impl Topology {
     }
 
     pub(crate) fn search<'a>(&'a self, question: Question<'a>, exchange: &str, keys: &Keys) -> (bool, Search<'a>) {
-        let mut search =
-            Search { topology: self, question, arrivals: Vec::new(), entered: HashMap::new(), is_complete: true };
+        let mut search = Search {
+            topology: self,
+            question,
+            arrivals: Vec::new(),
+            entered: HashMap::new(),
+            is_complete: true,
+            #[cfg(test)]
+            comparisons: 0,
+        };
         (search.exchange(exchange, Share { keys: keys.clone(), is_all: true }, 0), search)
     }
 }
@@ -103,7 +112,7 @@ impl<'a> Search<'a> {
         }
         self.entered.insert(entry.clone(), false);
         let (mut is_routed, mut is_always_bound, mut all_lead_on, mut is_bound) = (false, false, true, false);
-        for binding in &exchange.bindings {
+        for binding in exchange.bindings_for(&share.keys) {
             let Some(matches_all) = self.matches(&exchange.kind, binding, &share.keys) else { continue };
             let (is_all, parts) = match exchange.kind.as_str() {
                 "direct" => (matches_all, vec![Keys::One(binding.key.clone())]),
@@ -135,6 +144,10 @@ impl<'a> Search<'a> {
 
     /// Returns `None` if the binding matches no key, and otherwise whether it counts as matching all.
     fn matches(&mut self, kind: &str, binding: &Binding, keys: &Keys) -> Option<bool> {
+        #[cfg(test)]
+        {
+            self.comparisons += 1;
+        }
         match kind {
             "fanout" => Some(true),
             "direct" => keys.contains(&binding.key).then_some(matches!(keys, Keys::One(_))),
@@ -159,6 +172,52 @@ impl<'a> Search<'a> {
             _ if queue.name == origin.name => false,
             Some((exchange, keys)) => depth < MAX_DEPTH && self.exchange(exchange, Share { keys, ..*share }, depth + 1),
             None => true,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+    use crate::responses::Responses;
+
+    /// Returns an exchange `shop` that binds a queue of the same name with each key.
+    fn topology(kind: &str, keys: &[String]) -> Topology {
+        let binding =
+            |key| json!({ "source": "shop", "routing_key": key, "destination": key, "destination_type": "queue" });
+        Topology::from(Responses {
+            overview: from_value(json!({ "rabbitmq_version": "4.2.5" })).unwrap(),
+            queues: keys.iter().map(|key| from_value(json!({ "name": key })).unwrap()).collect(),
+            exchanges: from_value(json!([{ "name": "shop", "type": kind, "arguments": {} }])).unwrap(),
+            bindings: keys.iter().map(|key| from_value(binding(key)).unwrap()).collect(),
+            policies: Vec::new(),
+            operator_policies: Vec::new(),
+            consumers: None,
+            statistics: Vec::new(),
+        })
+    }
+
+    #[test]
+    fn a_route_is_compared_only_with_its_own_binding_among_3000() {
+        for (kind, binding, keys) in [
+            ("direct", "N", "N"),
+            ("topic", "N", "N"),
+            ("topic", "N.#", "N.#"),
+            ("topic", "orders.N.#", "orders.N.#"),
+            ("topic", "orders.#.N", "orders.#.N"),
+            ("topic", "*.N.#", "eu.N.#"),
+            ("topic", "#.N.#", "eu.N.new"),
+        ] {
+            let numbered = |text: &str| Vec::from_iter((0..3000).map(|number| text.replace('N', &number.to_string())));
+            let bindings = numbered(binding);
+            let topology = topology(kind, &bindings);
+            for (keys, binding) in numbered(keys).iter().zip(&bindings).step_by(100) {
+                let (is_routed, search) = topology.search(Question::IsRouted, "shop", &Keys::of_pattern(keys));
+                assert!(is_routed && search.arrivals[0].0.name() == binding, "{keys}");
+                assert_eq!(search.comparisons, 1, "{keys}");
+            }
         }
     }
 }

@@ -13,7 +13,7 @@ pub enum Keys {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Word<'a> {
+pub(crate) enum Word<'a> {
     Text(&'a str),
     /// `*`.
     One,
@@ -22,8 +22,14 @@ enum Word<'a> {
 }
 
 impl Keys {
+    /// Returns the key or the pattern.
+    pub fn as_str(&self) -> &str {
+        let (Self::One(text) | Self::Like(text)) = self;
+        text
+    }
+
     /// Returns the keys that a topic pattern matches.
-    pub(crate) fn of_pattern(text: &str) -> Self {
+    pub fn of_pattern(text: &str) -> Self {
         if pattern(text) == literal(text) { Self::One(text.to_owned()) } else { Self::Like(text.to_owned()) }
     }
 
@@ -74,7 +80,7 @@ impl Keys {
         vec![self.clone()]
     }
 
-    fn words(&self) -> Vec<Word<'_>> {
+    pub(crate) fn words(&self) -> Vec<Word<'_>> {
         match self {
             Self::One(key) => literal(key),
             Self::Like(keys) => pattern(keys),
@@ -83,7 +89,7 @@ impl Keys {
 }
 
 impl<'a> Word<'a> {
-    const fn text(self) -> &'a str {
+    pub(crate) const fn text(self) -> &'a str {
         match self {
             Self::Text(text) => text,
             Self::One => "*",
@@ -93,7 +99,7 @@ impl<'a> Word<'a> {
 }
 
 /// The empty key has no words.
-fn literal(key: &str) -> Vec<Word<'_>> {
+pub(crate) fn literal(key: &str) -> Vec<Word<'_>> {
     key.split('.').filter(|_| !key.is_empty()).map(Word::Text).collect()
 }
 
@@ -135,11 +141,11 @@ fn align<'a>(
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// Returns all texts of up to `length` of these words.
-    fn texts(words: &[&str], length: usize) -> Vec<String> {
+    pub(crate) fn texts(words: &[&str], length: usize) -> Vec<String> {
         let mut all = vec![String::new()];
         for _ in 0..length {
             let longer = |text: &String| -> Vec<_> {

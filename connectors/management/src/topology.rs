@@ -1,15 +1,18 @@
 //! The queues, exchanges and bindings of a virtual host, with the effect of their policies.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 
 use serde_json::Value;
 
-use crate::queue::{Doubt, Queue};
+use crate::key_index::KeyIndex;
+use crate::queue::{Doubt, OverflowRule, Queue};
 use crate::responses::{QueueRow, Responses, Table};
 use crate::topic::Keys;
 
-/// The versions on which the tests compare this crate's answers with what the broker does.
-const TESTED_VERSIONS: [(u32, u32); 4] = [(3, 10), (3, 13), (4, 1), (4, 2)];
+/// The versions whose rules this crate knows. A new minor version counts, because the reasons for which a queue rejects
+/// a message are the same in RabbitMQ's source from 3.10 to 4.4.
+const KNOWN_VERSIONS: Range<(u32, u32)> = (3, 10)..(5, 0);
 /// The states of a queue that accepts messages. Their names depend on the version and on the kind of listing.
 const RUNNING: [&str; 4] = ["running", "live", "idle", "flow"];
 
@@ -29,7 +32,17 @@ pub struct Topology {
 pub(crate) struct Exchange {
     pub(crate) kind: String,
     pub(crate) alternate: Option<String>,
-    pub(crate) bindings: Vec<Binding>,
+    bindings: KeyIndex<Binding>,
+}
+
+impl Exchange {
+    /// Returns the bindings that can match one of `keys`, and possibly others.
+    pub(crate) fn bindings_for(&self, keys: &Keys) -> Vec<&Binding> {
+        match self.kind.as_str() {
+            "direct" | "topic" => self.bindings.candidates(keys).collect(),
+            _ => self.bindings.values().iter().collect(),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -55,24 +68,17 @@ impl Topology {
         self.exchanges.contains_key(name)
     }
 
-    /// Returns the key and the queue of each binding of a topic exchange. There are none for other kinds of exchange.
-    pub fn topic_bindings(&self, exchange: &str) -> impl Iterator<Item = (&str, &str)> + use<'_> {
-        let exchange = self.exchanges.get(exchange).filter(|exchange| exchange.kind == "topic");
-        let bindings =
-            exchange.into_iter().flat_map(|exchange| &exchange.bindings).filter(|binding| binding.is_to_queue);
-        bindings.map(|binding| (binding.key.as_str(), binding.destination.as_str()))
-    }
-
     /// Returns a sentence for each thing that can't be seen, with its consequence and the remedy. `needs_consumers`
     /// says whether the caller uses what queues report of their consumers.
     pub fn unseen(&self, needs_consumers: bool) -> Vec<String> {
         let (major, minor) = self.version;
         let version = format!(
-            "the rules of RabbitMQ {major}.{minor} were not tested, so warnings may be wrong or missing, and ordered \
-             messages wait for each confirm"
+            "the bridge does not know the rules of RabbitMQ {major}.{minor}, so warnings may be wrong or missing, and \
+             ordered messages wait for each confirm; use RabbitMQ 3.10 to 4.x, or a later release of the bridge that \
+             knows this version"
         );
         let sentences = [
-            (!TESTED_VERSIONS.contains(&self.version), version.as_str()),
+            (!KNOWN_VERSIONS.contains(&self.version), version.as_str()),
             (
                 // Every virtual host has the default exchange.
                 self.exchanges.is_empty(),
@@ -110,6 +116,7 @@ impl From<Responses> for Topology {
         let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
         let policies = Policies {
             ordinary: policies.into_iter().map(|row| (row.name, row.definition)).collect(),
+            operator_rules: operator_policies.iter().map(|row| OverflowRule::of(&row.0.definition)).collect(),
             operator: operator_policies.into_iter().map(|row| (row.0.name, row.0.definition)).collect(),
             operator_of_queue: statistics
                 .into_iter()
@@ -131,29 +138,32 @@ impl From<Responses> for Topology {
             queue.default_consumer_timeout = consumer_timeout;
         }
 
+        let mut by_source = HashMap::<_, Vec<_>>::new();
+        for row in bindings.into_iter().filter(|row| !row.source.is_empty()) {
+            by_source.entry(row.source).or_default().push(Binding {
+                key: row.routing_key,
+                destination: row.destination,
+                is_to_queue: row.destination_type == "queue",
+            });
+        }
         let mut by_name = HashMap::new();
         for row in exchanges {
             let of_policy = row.policy.and_then(|name| policies.ordinary.get(&name));
             let alternate =
                 [Some(&row.arguments), of_policy].into_iter().flatten().find_map(|it| it.0.get("alternate-exchange"));
             let alternate = alternate.and_then(Value::as_str).map(str::to_owned);
-            by_name.insert(row.name, Exchange { kind: row.kind, alternate, bindings: Vec::new() });
-        }
-        for row in bindings.into_iter().filter(|row| !row.source.is_empty()) {
-            let binding = Binding {
-                key: row.routing_key,
-                destination: row.destination,
-                is_to_queue: row.destination_type == "queue",
-            };
-            let Some(exchange) = by_name.get_mut(&row.source) else { continue };
-            if let Some(queue) = queues.get_mut(&binding.destination).filter(|_| binding.is_to_queue) {
-                queue.bound_keys.push(match exchange.kind.as_str() {
+            let bindings = by_source.remove(&row.name).unwrap_or_default();
+            for binding in bindings.iter().filter(|binding| binding.is_to_queue) {
+                let Some(queue) = queues.get_mut(&binding.destination) else { continue };
+                queue.bound_keys.push(match row.kind.as_str() {
                     "direct" => Keys::One(binding.key.clone()),
                     "topic" => Keys::of_pattern(&binding.key),
                     _ => Keys::of_pattern("#"),
                 });
             }
-            exchange.bindings.push(binding);
+            let bindings = KeyIndex::new(bindings, |binding| &binding.key);
+            // An exchange can be on two pages, and the first has taken its bindings.
+            by_name.entry(row.name).or_insert(Exchange { kind: row.kind, alternate, bindings });
         }
         let has_down_queue = queues.values().any(|queue| queue.doubt == Some(Doubt::Down));
         Self { version, shows_consumers, hides_operator_policies, has_down_queue, queues, exchanges: by_name }
@@ -164,6 +174,8 @@ impl From<Responses> for Topology {
 struct Policies {
     ordinary: HashMap<String, Table>,
     operator: HashMap<String, Table>,
+    /// What the operator policies say about overflow. There can be one policy for each queue, but only four rules.
+    operator_rules: BTreeSet<OverflowRule>,
     operator_of_queue: HashMap<String, String>,
 }
 
@@ -193,9 +205,12 @@ impl Policies {
             (Doubt::Down, state == "down" && !is_resolved),
             (Doubt::NotRunning, !is_running),
             (Doubt::UnknownType, !is_known),
-            (Doubt::UntestedVersion, !TESTED_VERSIONS.contains(&version)),
+            (Doubt::UnknownVersion, !KNOWN_VERSIONS.contains(&version)),
             (Doubt::UnlistedPolicy, matches!(ordinary, Some(None))),
-            (Doubt::OperatorPolicy, !is_resolved && queue.could_reject_with(self.operator.values())),
+            (
+                Doubt::OperatorPolicy,
+                !is_resolved && self.operator_rules.iter().any(|rule| queue.could_reject_with(*rule)),
+            ),
         ];
         Queue { doubt: doubts.into_iter().find_map(|(doubt, applies)| applies.then_some(doubt)), ..queue }
     }

@@ -169,7 +169,7 @@ impl Facts {
             expect(report.contains("no binding of") != self.is_routed, "the route's binding".to_owned());
             let waits = report.contains("waits for each confirm");
             expect(waits || self.rejecting.is_empty(), "a rejection was not predicted".to_owned());
-            let doubts = ["is not running", "does not know", "were not tested", "does not list"];
+            let doubts = ["is not running", "does not know", "does not list"];
             expect(!doubts.iter().any(|doubt| report.contains(doubt)), "the route waits without need".to_owned());
             let blamed = report.lines().find(|line| line.ends_with("may reject messages when it is full"));
             let is_right = |queue| is_blind || self.rejecting.contains(queue) || self.expires(queue);

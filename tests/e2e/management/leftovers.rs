@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::assert_check;
 use super::site::{Site, Statistics};
-use crate::harness::process::{eventually, mqbridge, route, status, until};
+use crate::harness::process::{mqbridge, route, until};
 use crate::harness::setup::Setup;
 
 fn shop(name: &str, key: &str) -> String {
@@ -42,7 +42,7 @@ fn unbind(text: &str) {
 }
 
 #[test]
-fn the_binding_of_a_repaired_key_is_named_until_its_command_has_removed_it() {
+fn the_binding_of_a_repaired_key_is_named_with_the_command_that_removes_it() {
     let site = Site::new(Statistics::On);
     let setup = site.setup(&[("orders", &shop("orders", "{label}")), ("pay", &shop("pay", "{queue}.{label}"))]);
     let bridge = setup.spawn();
@@ -55,30 +55,9 @@ fn the_binding_of_a_repaired_key_is_named_until_its_command_has_removed_it() {
     );
     wait_for_bindings(&site, &["orders #", "orders orders.#", "pay pay.#"]);
 
-    let cause = r##"queue "orders" is also bound to exchange "shop" with "#", which matches keys of route pay"##;
-    let problem = || {
-        let problems = status(&setup)["problems"].as_array().unwrap().clone();
-        problems.into_iter().find(|problem| problem["cause"] == cause)
-    };
-    let remedy = eventually("the problem", problem)["remedy"].as_str().unwrap().to_owned();
-    assert_check(&setup, true, &[cause], &[]);
-    assert_eq!(remedy.split_once("run: ").unwrap().1, warnings[0].split_once("run: ").unwrap().1);
-    unbind(&remedy);
+    unbind(&warnings[0]);
     wait_for_bindings(&site, &["orders orders.#", "pay pay.#"]);
-    assert_check(&setup, true, &[], &["is also bound"]);
-    // A reload reads the API at once.
     assert_eq!(reload(&setup), [""; 0]);
-    until("the problem is gone", || problem().is_none());
-
-    // An operator has bound the queue for a route that has none of its own.
-    setup.write("routes/guest.toml", route("guest", "shop", "guest", "", ""));
-    site.admin.bind("shop", "guest", "q/orders");
-    assert_check(&setup, true, &[], &["is also bound"]);
-    // Without the declared binding, the other one is needed.
-    site.admin.bind("shop", "#", "q/pay");
-    assert_check(&setup, true, &["queue \"pay\" is also bound"], &[]);
-    site.admin.request("DELETE", &site.admin.path("bindings", "e/shop/q/pay/pay.%2523"), &json!({}));
-    assert_check(&setup, true, &[], &["is also bound"]);
     assert!(bridge.stop().success());
     site.delete();
 }

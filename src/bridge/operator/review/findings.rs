@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use connector_management::{Keys, Queue, Reach, RestingPlace, Topology};
 
-use super::former_bindings::{FormerBinding, former_bindings};
-use super::removal::RemovalCommands;
 use crate::config::promise::BrokerFacts;
 use crate::config::reply_to::queue_name;
 use crate::config::{
@@ -33,7 +31,7 @@ pub(crate) struct Finding {
 
 pub(super) struct Findings<'a> {
     topology: &'a Topology,
-    management: &'a ManagementConfig,
+    ignored_queues: BTreeSet<&'a str>,
     by_key: BTreeMap<String, Finding>,
     /// The routes with a queue that is unknown or discards messages, even if that is intended.
     discarding: BTreeSet<String>,
@@ -99,20 +97,16 @@ const DELAYED_RETRY: Advice = Advice {
     effect: "later ones overtake them after a failure",
     remedy: "set delayed-retry-type to disabled in its policy",
 };
-const FOREIGN_MESSAGES: Advice = Advice {
-    effect: "its consumers get the messages of another route",
-    remedy: "if that is intended, name the queue in management.ignore_queues, and otherwise run: ",
-};
 const SLOW_TAKEOVER: Advice = Advice {
     effect: "a takeover can take a minute",
     remedy: "set consumer-disconnected-timeout to 1000 in its policy",
 };
 
 impl<'a> Findings<'a> {
-    pub(super) const fn new(topology: &'a Topology, management: &'a ManagementConfig) -> Self {
+    pub(super) fn new(topology: &'a Topology, management: &'a ManagementConfig) -> Self {
         Self {
             topology,
-            management,
+            ignored_queues: management.ignore_queues.iter().map(String::as_str).collect(),
             by_key: BTreeMap::new(),
             discarding: BTreeSet::new(),
             losing_dead_letters: BTreeSet::new(),
@@ -169,23 +163,6 @@ impl<'a> Findings<'a> {
             } else if queue.has_max_priority() && route.from.accepts != Accepts::Transactional {
                 self.about(queue, &route.name, "counts no priority as 0, below MSMQ's default of 3", ABOVE_NATIVE);
             }
-        }
-    }
-
-    pub(super) fn of_former_bindings(&mut self, routes: &[(&Route, &RouteOptions)]) {
-        for FormerBinding { exchange, key, owner, sender } in former_bindings(self.topology, routes) {
-            let queue = &owner.name;
-            if self.is_ignored(queue) {
-                continue;
-            }
-            let cause = format!(
-                "queue {queue:?} is also bound to exchange {exchange:?} with {key:?}, which matches keys of route {}",
-                sender.name
-            );
-            let commands = RemovalCommands::new(&self.management.uris, Some(self.management));
-            let command =
-                commands.map_or_else(|| "mqbridge check --online".to_owned(), |it| it.unbind(exchange, key, queue));
-            self.add(format!("{queue}\n{exchange}\n{key}"), queue, cause, FOREIGN_MESSAGES).remedy += &command;
         }
     }
 
@@ -255,13 +232,9 @@ impl<'a> Findings<'a> {
 
     fn about(&mut self, queue: &Queue, route: &str, cause: &str, advice: Advice) {
         let name = queue.name();
-        if !self.is_ignored(name) {
+        if !self.ignored_queues.contains(name) {
             self.add(format!("{name}\n{}", advice.effect), route, format!("queue {name:?} {cause}"), advice);
         }
-    }
-
-    fn is_ignored(&self, queue: &str) -> bool {
-        self.management.ignore_queues.iter().any(|ignored| ignored == queue)
     }
 
     fn add(&mut self, key: String, route: &str, cause: String, Advice { effect, remedy }: Advice) -> &mut Finding {

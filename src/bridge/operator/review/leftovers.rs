@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use connector_api::QueueDeclaration;
-use connector_management::Keys;
+use connector_management::{KeyIndex, Keys};
 
 use super::removal::RemovalCommands;
 use crate::config::reply_to::queue_name;
@@ -26,7 +26,7 @@ struct Usage<'a> {
     /// The queues that routes name, or would declare: one that has only lost its `declare` still uses them.
     named: BTreeSet<QueueKey>,
     /// The routes that declare nothing, with their keys, by virtual host and exchange.
-    publishers: BTreeMap<(String, String), Vec<(&'a str, Keys)>>,
+    publishers: BTreeMap<(String, String), KeyIndex<(&'a str, Keys)>>,
 }
 
 struct Declaration<'a> {
@@ -65,6 +65,7 @@ impl<'a> Usage<'a> {
             // Without its virtual host, nothing shows whether a queue is still in use.
             usage.commands.extend(commands.map(|commands| (name, commands)));
         }
+        let mut publishers = BTreeMap::<_, Vec<_>>::new();
         for route in &config.routes {
             let declares = options.route(&route.name).declare;
             let host = usage.add(&route.name, &route.to.connector, route.topology(), declares);
@@ -73,10 +74,13 @@ impl<'a> Usage<'a> {
                     usage.named.insert((host, queue));
                 }
                 Some((exchange, keys)) if !declares => {
-                    usage.publishers.entry((host, exchange)).or_default().push((&route.name, keys));
+                    publishers.entry((host, exchange)).or_default().push((route.name.as_str(), keys));
                 }
                 _ => {}
             }
+        }
+        for (exchange, routes) in publishers {
+            usage.publishers.insert(exchange, KeyIndex::new(routes, |(_, keys)| keys.as_str()));
         }
         for route in &config.return_routes {
             let options = options.return_route(&route.name);
@@ -153,7 +157,8 @@ impl<'a> Usage<'a> {
     /// Returns a clause about a route whose messages may reach no other queue than this one.
     fn dependent_route(&self, host: &str, queue: &QueueDeclaration) -> String {
         let dependent = queue.binding.as_ref().and_then(|(exchange, key)| {
-            self.publishers.get(&(host.to_owned(), exchange.clone()))?.iter().find(|(_, keys)| keys.may_match(key))
+            let publishers = self.publishers.get(&(host.to_owned(), exchange.clone()))?;
+            publishers.candidates(&Keys::of_pattern(key)).find(|(_, keys)| keys.may_match(key))
         });
         let clause = |(route, _): &(&str, _)| {
             format!("route {route} has keys that match the binding, so first make sure that they reach another queue; ")

@@ -2,7 +2,6 @@
 //! bridge share this.
 
 mod findings;
-mod former_bindings;
 pub(crate) mod leftovers;
 mod order;
 mod removal;
@@ -75,8 +74,6 @@ impl Review {
         let (mut findings, mut waits) = (Findings::new(topology, management), BTreeMap::new());
         let (mut promises, mut has_consumers) = (BTreeMap::new(), false);
         let shows_all = topology.unseen(false).is_empty();
-        let from_msmq: Vec<_> = from_msmq.collect();
-        findings.of_former_bindings(&from_msmq);
         for (route, options) in from_msmq {
             let target = route.exchange_and_keys();
             let reach = target.as_ref().map(|(exchange, keys)| topology.reach(exchange, keys));
