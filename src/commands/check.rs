@@ -314,9 +314,9 @@ async fn broker_problems(
             }
         }
     }
-    broker_problems.extend(connector.unfit(&sources(config, name), timeout).await?);
+    broker_problems.extend(connector.unfit(&sources(config, name), timeout).await.unwrap_or_else(|why| vec![why]));
     broker_problems.extend(ledger_problems(connector, config, name, timeout).await);
-    broker_problems.extend(connector.unwritable(&addresses(config, name), timeout).await?);
+    broker_problems.extend(connector.unwritable(&addresses(config, name), timeout).await.unwrap_or_else(|why| vec![why]));
     Ok((broker_problems, connector.why_unchecked(timeout).await?))
 }
 

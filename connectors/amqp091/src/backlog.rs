@@ -9,13 +9,15 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 const LIMIT: u64 = 16 << 20;
+/// How much more is read, in steps of [`LIMIT`], so that a stalled inlet does not hold up one that waits for deliveries.
+const MAX_EXTRA: u64 = 256 << 20;
 /// What lapin needs for a delivery besides its body. A large prefetch of small messages consists mostly of this.
 const OVERHEAD: u32 = 2048;
 /// The period of [`Backlog::tick`]; well below the shortest heartbeat.
 pub(crate) const TICK: Duration = Duration::from_millis(250);
 /// Bytes read per tick while paused, so that lapin does not report missed heartbeats.
 const TRICKLE: usize = 64;
-/// Number of ticks without progress after which a pending request overrides the limit.
+/// Number of ticks without progress after which a pending request or a waiting inlet overrides the limit.
 const STALL_TICKS: u32 = 4;
 /// RabbitMQ drops a connection after a write has blocked for 30 s. So after a pause of 20 s another [`LIMIT`] is read.
 const MAX_PAUSE_TICKS: u32 = 80;
@@ -31,6 +33,10 @@ struct BacklogState {
     bytes: u64,
     /// Size of the latest message. It may be incomplete, so it must not cause a pause.
     latest: u64,
+    /// Added to [`LIMIT`] until the buffered deliveries are below that again.
+    extra: u64,
+    /// All bytes read from the socket.
+    read: u64,
     requests: usize,
     paused_ticks: u32,
     stalled_ticks: u32,
@@ -50,7 +56,7 @@ struct ChannelEntry {
 
 impl BacklogState {
     const fn is_paused(&self) -> bool {
-        self.bytes.saturating_sub(self.latest) >= LIMIT && !self.is_overridden && !self.is_disabled
+        self.bytes.saturating_sub(self.latest) >= LIMIT + self.extra && !self.is_overridden && !self.is_disabled
     }
 
     fn entry(&mut self, account: &ChannelBacklog) -> Option<&mut ChannelEntry> {
@@ -110,8 +116,12 @@ impl Backlog {
     pub(crate) fn tick(&self) {
         let mut state = self.state();
         if state.is_paused() {
-            state.stalled_ticks = if state.requests > 0 { state.stalled_ticks.saturating_add(1) } else { 0 };
-            state.is_overridden = state.stalled_ticks > STALL_TICKS;
+            state.stalled_ticks = state.stalled_ticks.saturating_add(1);
+            let is_stalled = state.stalled_ticks > STALL_TICKS;
+            state.is_overridden = is_stalled && state.requests > 0;
+            if is_stalled && state.extra < MAX_EXTRA && state.channels.values().any(|entry| entry.sizes.is_empty()) {
+                state.extra += LIMIT;
+            }
             state.may_trickle = true;
             state.paused_ticks += 1;
             if state.paused_ticks >= MAX_PAUSE_TICKS {
@@ -119,7 +129,20 @@ impl Backlog {
                 state.bytes = 0;
             }
             state.wake();
+        } else if state.bytes < LIMIT {
+            state.extra = 0;
         }
+    }
+
+    pub(crate) fn on_read(&self, bytes: usize) {
+        self.state().read += bytes as u64;
+    }
+
+    /// Returns what has arrived so far on the connection, and on one of its channels.
+    pub(crate) fn traffic(&self, channel: u16) -> Traffic {
+        let state = self.state();
+        let deliveries = state.channels.get(&channel).map_or(0, |entry| entry.delivered);
+        Traffic { bytes: state.read, deliveries, is_paused: state.is_paused() }
     }
 
     /// Marks a request as pending until the guard is dropped. Its reply may be queued behind the deliveries of a
@@ -139,6 +162,14 @@ impl Backlog {
     fn state(&self) -> MutexGuard<'_, BacklogState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+pub(crate) struct Traffic {
+    /// The bytes of the whole connection.
+    pub(crate) bytes: u64,
+    /// The deliveries of the channel.
+    pub(crate) deliveries: u64,
+    pub(crate) is_paused: bool,
 }
 
 /// One channel's part of the backlog; released when dropped.
@@ -221,6 +252,27 @@ mod tests {
             backlog.tick();
             assert_eq!(backlog.poll_allowance(&Context::from_waker(Waker::noop())), Poll::Ready(usize::MAX));
         }
+    }
+
+    #[test]
+    fn a_stalled_inlet_does_not_hold_up_one_that_waits() {
+        let backlog = Backlog::default();
+        let (stalled, _waiting) = (backlog.account(1), backlog.account(2));
+        (0..2).for_each(|_| backlog.add(1, LIMIT));
+        (0..STALL_TICKS).for_each(|_| backlog.tick());
+        for _ in 0..MAX_EXTRA / LIMIT {
+            assert!(is_paused(&backlog));
+            backlog.tick();
+            assert!(!is_paused(&backlog));
+            backlog.add(1, LIMIT);
+        }
+        backlog.tick();
+        assert!(is_paused(&backlog), "memory stays bounded");
+
+        drop(stalled);
+        backlog.tick();
+        (0..2).for_each(|_| backlog.add(2, LIMIT));
+        assert!(is_paused(&backlog), "the usual limit applies again");
     }
 
     #[test]

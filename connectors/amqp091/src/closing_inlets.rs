@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures_util::stream::Peekable;
 use futures_util::{FutureExt, StreamExt};
 use lapin::Consumer;
-use lapin::options::{BasicCancelOptions, BasicQosOptions};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
@@ -114,7 +113,7 @@ async fn depart(
         discarding(&deliveries, &mut consumer, deliveries.prepare_close()).await;
         // Do not cancel the consumer first: deliveries in flight to a cancelled consumer are requeued individually and
         // lose their position.
-        let _ = discarding(&deliveries, &mut consumer, deliveries.channel.close(200, "OK".into())).await;
+        let _ = discarding(&deliveries, &mut consumer, deliveries.channel.close()).await;
     };
     tokio::select! {
         () = giving_back => {}
@@ -151,7 +150,7 @@ async fn requeue_individually(deliveries: &ChannelDeliveries, consumer: &mut Pee
         deliveries.put_back(delivery.delivery_tag);
     }
     // No deliveries follow `cancel-ok`. An error means that the channel is closed and the broker requeues them itself.
-    let cancelling = channel.basic_cancel(consumer.get_ref().tag(), BasicCancelOptions::default());
+    let cancelling = channel.cancel(consumer.get_ref().tag());
     let _ = discarding(deliveries, consumer, cancelling).await;
     while let Some(Some(Ok(delivery))) = consumer.next().now_or_never() {
         deliveries.put_back(delivery.delivery_tag);
@@ -159,7 +158,7 @@ async fn requeue_individually(deliveries: &ChannelDeliveries, consumer: &mut Pee
     deliveries.leave();
     // Settlements have no reply, but a channel handles commands in order: the reply to this one shows that they were
     // processed.
-    let _ = channel.basic_qos(1, BasicQosOptions::default()).await;
+    let _ = deliveries.round_trip().await;
 }
 
 #[cfg(test)]

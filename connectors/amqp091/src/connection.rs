@@ -12,16 +12,19 @@ use async_rs::traits::Reactor;
 use connector_api::{BrokerUri, Fault};
 use futures_util::future::{Either, join_all};
 use lapin::tcp::AsyncTcpStream;
-use lapin::{Channel, Connection, ConnectionProperties};
+use lapin::{Connection, ConnectionProperties};
 use mqbridge_tls::ClientConfig;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::backlog::Backlog;
-use crate::channels::{ChannelLimiter, ChannelPermit};
+use crate::broker_channel::BrokerChannel;
+use crate::channels::ChannelLimiter;
 use crate::cork::WriteCork;
 use crate::deliveries::ChannelDeliveries;
-use crate::error::{ConnectError, ConnectStage, OpenError};
+use crate::error::{ConnectError, ConnectStage, OpenError, is_unanswered};
+use crate::request_limit::RequestLimit;
 use crate::runtime::SanitizingRuntime;
 use crate::sanitize::SanitizedStream;
 use crate::settings::{ConnectionPurpose, Settings};
@@ -45,10 +48,13 @@ pub(crate) struct BrokerConnection {
     pub(crate) lost: watch::Sender<Option<String>>,
     /// Whether the broker has blocked publishing (`connection.blocked`).
     pub(crate) blocked: watch::Sender<bool>,
+    /// Cancelled when the broker does not open a channel, which no queue can cause.
+    pub(crate) unresponsive: CancellationToken,
     pub(crate) channels: ChannelLimiter,
     pub(crate) cork: WriteCork,
     inlets: Mutex<Vec<Weak<ChannelDeliveries>>>,
-    spare_channels: Mutex<Vec<(Channel, ChannelPermit)>>,
+    spare_channels: Mutex<Vec<BrokerChannel>>,
+    request_limit: RequestLimit,
     line: SocketGuard,
 }
 
@@ -99,6 +105,11 @@ impl BrokerConnection {
             |_| ConnectError::Silent { peer: uri.endpoint(), stage: line.0.state().stage, limit }.at_port_of(uri);
         let connection = timeout(limit, connecting).await.map_err(silent)??;
         let frame_max = connection.configuration().frame_max() as usize;
+        let request_limit = RequestLimit {
+            limit: settings.broker.confirm_timeout.max(uri.connection_timeout().unwrap_or(settings.connect_timeout)),
+            connection: connection.status().clone(),
+            backlog: line.0.backlog.clone(),
+        };
         Ok(Self {
             connection,
             peer: uri.to_string(),
@@ -106,10 +117,12 @@ impl BrokerConnection {
             frame_max,
             lost: watch::Sender::new(None),
             blocked: watch::Sender::new(false),
+            unresponsive: CancellationToken::new(),
             channels: ChannelLimiter::default(),
             cork,
             inlets: Mutex::default(),
             spare_channels: Mutex::default(),
+            request_limit,
             line,
         })
     }
@@ -131,25 +144,27 @@ impl BrokerConnection {
         self.line.0.is_rabbitmq.load(Ordering::Relaxed)
     }
 
-    /// Opens a channel. The returned slot must be kept as long as the channel is open.
-    pub(crate) async fn channel(&self) -> Result<(Channel, ChannelPermit), OpenError> {
-        let place = self.channels.place()?;
+    pub(crate) async fn channel(&self) -> Result<BrokerChannel, OpenError> {
+        let permit = self.channels.place()?;
         if self.channels.is_limited() {
             sleep(CHANNEL_RELEASE_DELAY).await;
         }
-        let mut lost = self.lost.subscribe();
-        // lapin 4.12 never answers this request if its I/O thread has just ended.
-        let channel = tokio::select! {
-            biased;
-            channel = self.connection.create_channel() => channel?,
-            reason = loss(&mut lost) => return Err(OpenError::Other(reason)),
-        };
-        Ok((channel, place.opened()))
+        let channel = self.request_limit.apply(0, "channel.open", self.connection.create_channel()).await;
+        if channel.as_ref().is_err_and(is_unanswered) {
+            self.unresponsive.cancel();
+        }
+        Ok(BrokerChannel::new(channel?, self.request_limit.clone(), permit.opened()))
     }
 
-    /// Returns the open channels that repeated queries use.
-    pub(crate) fn spare_channels(&self) -> MutexGuard<'_, Vec<(Channel, ChannelPermit)>> {
-        self.spare_channels.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns a channel that an earlier query has [left](Self::keep), or else a new one.
+    pub(crate) async fn spare_channel(&self) -> Result<BrokerChannel, OpenError> {
+        let spare = self.spare_channels.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        if let Some(channel) = spare { Ok(channel) } else { self.channel().await }
+    }
+
+    /// Keeps an open channel for the next query.
+    pub(crate) fn keep(&self, channel: BrokerChannel) {
+        self.spare_channels.lock().unwrap_or_else(PoisonError::into_inner).push(channel);
     }
 
     pub(crate) fn backlog(&self) -> &Backlog {

@@ -11,17 +11,15 @@ use connector_api::{
 };
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryFutureExt};
-use tokio::sync::Semaphore;
 use tokio::time::{Sleep, sleep, timeout};
 
 use crate::connection::BrokerConnection;
 use crate::error::{CONNECTION_LOST, OpenError};
 use crate::reported;
-use crate::settings::{CONNECT_TIMEOUT, PROBE_CLOSE_LIMIT, Settings};
-use crate::topology::{DeclareError, Declarer};
+use crate::settings::Settings;
+use crate::side_connections::SideConnections;
+use crate::topology::{CreationLocks, DeclareError, Declarer};
 
-/// Maximum number of routes that declare concurrently. Each needs its own connection.
-const CONCURRENCY: usize = 4;
 /// Timeout for all declarations of one route. A new quorum queue has to elect a leader first.
 const DECLARE_TIMEOUT: Duration = Duration::from_secs(30);
 /// For this long after a repair, unroutable messages are reported instead of retried: the route's binding exists but
@@ -32,8 +30,8 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct Declarations {
     settings: Arc<Settings>,
     routes: Mutex<HashMap<String, Arc<Topology>>>,
-    turns: Semaphore,
-    creating: tokio::sync::Mutex<()>,
+    side: Arc<SideConnections>,
+    creating: CreationLocks,
 }
 
 /// What a route is about to do with its queues.
@@ -60,13 +58,8 @@ struct DeclareFailure {
 }
 
 impl Declarations {
-    pub(crate) fn new(settings: Arc<Settings>) -> Self {
-        Self {
-            settings,
-            routes: Mutex::default(),
-            turns: Semaphore::new(CONCURRENCY),
-            creating: tokio::sync::Mutex::default(),
-        }
+    pub(crate) fn new(settings: Arc<Settings>, side: Arc<SideConnections>) -> Self {
+        Self { settings, routes: Mutex::default(), side, creating: CreationLocks::default() }
     }
 
     pub(crate) fn set(&self, route: &str, queues: Vec<QueueDeclaration>) {
@@ -99,7 +92,6 @@ impl Declarations {
     /// Creates the route's missing exchanges, queues and bindings on the node that `link` is connected to.
     pub(crate) async fn declare(&self, route: &str, link: &BrokerConnection, usage: Usage) -> Result<(), OpenError> {
         let Some(topology) = self.of(route) else { return Ok(()) };
-        let _turn = self.turns.acquire().await;
         let outcome = self.attempt(route, &topology, link, usage).await;
         if link.lost.borrow().is_some() {
             // The connector reports this itself.
@@ -127,10 +119,11 @@ impl Declarations {
         link: &BrokerConnection,
         usage: Usage,
     ) -> Result<Option<DeclareError>, DeclareError> {
-        let own =
-            BrokerConnection::open_beside(&link.peer, &self.settings, CONNECT_TIMEOUT).await.map_err(|fault| {
-                DeclareError::Connection(fault.within("cannot connect to declare the topology (declare = true)"))
-            })?;
+        let is_retry = self.held_up(route).is_some();
+        let side = self.side.open(&link.peer, is_retry).await.map_err(|fault| {
+            DeclareError::Connection(fault.within("cannot connect to declare the topology (declare = true)"))
+        })?;
+        let own = Arc::clone(&side.link);
         // Must outlive the connection: lapin cannot close a connection cleanly while a dropped channel is closing.
         let mut declarer = Declarer::new(&own.connection, route, &self.creating);
         let all = async {
@@ -150,7 +143,7 @@ impl Declarations {
             let cause = format!("{} did not answer a declaration within {seconds} s", own.peer);
             Err(DeclareError::Connection(Fault::plain(FaultKind::Connection, cause)))
         });
-        own.close(PROBE_CLOSE_LIMIT).await;
+        side.close().await;
         outcome
     }
 

@@ -5,7 +5,7 @@ use connector_api::{Address, Headers, IncomingMessage, Value};
 use lapin::message::Delivery;
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 
-use crate::{converted, large_properties};
+use crate::converted;
 
 const TRANSIENT: u8 = 1;
 const PERSISTENT: u8 = 2;
@@ -14,7 +14,6 @@ const PERSISTENT: u8 = 2;
 /// and number of values.
 pub(crate) fn incoming(delivery: Delivery) -> IncomingMessage {
     let Delivery { exchange, routing_key, redelivered, properties, data, .. } = delivery;
-    let (properties, body) = large_properties::unpack(properties, Bytes::from(data));
     let address = Address { exchange: exchange.to_string(), routing_key: routing_key.to_string() };
     let mut message = IncomingMessage {
         message_id: text(properties.message_id().as_ref()),
@@ -32,7 +31,7 @@ pub(crate) fn incoming(delivery: Delivery) -> IncomingMessage {
         user_id: text(properties.user_id().as_ref()),
         headers: properties.headers().as_ref().map_or_default(table),
         redelivered,
-        ..IncomingMessage::new(address, body)
+        ..IncomingMessage::new(address, Bytes::from(data))
     };
     converted::restore(&mut message);
     message

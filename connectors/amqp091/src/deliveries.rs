@@ -4,18 +4,19 @@ pub(crate) mod barrier;
 pub(crate) mod window;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
-use connector_api::{Disposition, Receipt};
+use connector_api::{Disposition, Fault, QueueCounts, Receipt};
 use futures_util::FutureExt;
-use lapin::options::{BasicAckOptions, BasicCancelOptions, BasicNackOptions, BasicRejectOptions};
+use lapin::Consumer;
+use lapin::options::{BasicAckOptions, BasicNackOptions, BasicRejectOptions};
 use lapin::types::ShortString;
-use lapin::{Channel, Consumer};
 use tokio::sync::{Notify, OnceCell};
 use tokio::time::sleep;
 
 use crate::backlog::{Backlog, ChannelBacklog};
-use crate::channels::ChannelPermit;
+use crate::broker_channel::BrokerChannel;
+use crate::error::{fault_of, is_unanswered};
 
 /// The queue that a channel consumes from.
 #[derive(Clone, Debug)]
@@ -34,13 +35,13 @@ pub(crate) struct ConsumedQueue {
 /// Closing keeps their order: a quorum queue without a delivery limit moves individually requeued messages to the back.
 #[derive(Debug)]
 pub(crate) struct ChannelDeliveries {
-    pub(crate) channel: Channel,
+    pub(crate) channel: BrokerChannel,
     pub(crate) source: ConsumedQueue,
     pub(crate) account: ChannelBacklog,
-    /// Released together with the channel.
-    _place: ChannelPermit,
     state: Mutex<SettlementState>,
-    /// Notified when a delivery is requeued or the last open one is settled.
+    /// The fault of a request that has reached its time limit. It ends the inlet.
+    unanswered: OnceLock<Fault>,
+    /// Notified when a delivery is requeued, the last open one is settled, or a request is not answered.
     moved: Notify,
     /// Wakes the task that sends acknowledgments.
     accepted: Arc<Notify>,
@@ -89,17 +90,13 @@ impl SettlementState {
 }
 
 impl ChannelDeliveries {
-    pub(crate) fn new(
-        (channel, place): (Channel, ChannelPermit),
-        source: ConsumedQueue,
-        backlog: &Backlog,
-    ) -> Arc<Self> {
+    pub(crate) fn new(channel: BrokerChannel, source: ConsumedQueue, backlog: &Backlog) -> Arc<Self> {
         let this = Arc::new(Self {
-            account: backlog.account(channel.id()),
+            account: backlog.account(channel.raw.id()),
             channel,
             source,
-            _place: place,
             state: Mutex::default(),
+            unanswered: OnceLock::new(),
             moved: Notify::new(),
             accepted: Arc::default(),
             handed_out: Notify::new(),
@@ -137,18 +134,39 @@ impl ChannelDeliveries {
             state.held.remove(&tag);
             // Uses `basic.nack`: since RabbitMQ 4.3, `basic.reject` counts against the delivery limit of a quorum
             // queue.
-            state.send(1, self.channel.basic_nack(tag, BasicNackOptions { multiple: false, requeue: true }));
+            state.send(1, self.channel.raw.basic_nack(tag, BasicNackOptions { multiple: false, requeue: true }));
         }
     }
 
     /// Cancels the consumer, and waits for [`Self::on_handed_out`].
     pub(crate) async fn cancel(&self, tag: ShortString) -> lapin::Result<()> {
         self.state().is_cancelled = true;
-        self.channel.basic_cancel(tag, BasicCancelOptions::default()).await?;
+        self.channel.cancel(tag).await?;
         // The queue has applied the earlier settlements before it answers.
         self.state().frames_sent = 0;
         self.handed_out.notified().await;
         Ok(())
+    }
+
+    pub(crate) async fn counts(&self) -> lapin::Result<QueueCounts> {
+        self.channel.counts(&self.source.queue).await
+    }
+
+    /// Resolves when the broker has handled all that was sent on the channel before. It changes nothing.
+    pub(crate) async fn round_trip(&self) -> lapin::Result<()> {
+        self.channel.qos(self.source.prefetch).await
+    }
+
+    /// Lets the inlet learn of a request without an answer. Other errors close the channel, which it notices itself.
+    pub(crate) fn on_request_failed(&self, error: &lapin::Error) {
+        if is_unanswered(error) {
+            self.unanswered.get_or_init(|| fault_of(error));
+            self.moved.notify_one();
+        }
+    }
+
+    pub(crate) fn unanswered(&self) -> Option<&Fault> {
+        self.unanswered.get()
     }
 
     pub(crate) fn is_cancelled(&self) -> bool {
@@ -207,7 +225,7 @@ impl ChannelDeliveries {
             }
             Disposition::Refuse => {
                 state.held.remove(&tag);
-                state.send(1, self.channel.basic_reject(tag, BasicRejectOptions { requeue: false }));
+                state.send(1, self.channel.raw.basic_reject(tag, BasicRejectOptions { requeue: false }));
             }
             Disposition::Requeue => state.put_back.push(tag),
         }
@@ -229,10 +247,10 @@ impl ChannelDeliveries {
         let first_held = state.held.first();
         let (run, rest) = tags.split_at(tags.partition_point(|tag| first_held.is_none_or(|held| tag < held)));
         if let Some(&last) = run.last() {
-            state.send(run.len(), self.channel.basic_ack(last, BasicAckOptions { multiple: run.len() > 1 }));
+            state.send(run.len(), self.channel.raw.basic_ack(last, BasicAckOptions { multiple: run.len() > 1 }));
         }
         for &tag in rest {
-            state.send(1, self.channel.basic_ack(tag, BasicAckOptions::default()));
+            state.send(1, self.channel.raw.basic_ack(tag, BasicAckOptions::default()));
         }
     }
 

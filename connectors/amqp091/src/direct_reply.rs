@@ -6,14 +6,14 @@
 //! cluster. RabbitMQ 3 does the same over a message for such an address, which would fail all routes again and again.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use connector_api::{DeliveryError, Fault, FaultKind, Message};
+use connector_api::{Address, DeliveryError, Fault, FaultKind, Message};
 use lapin::protocol::{AMQPErrorKind, AMQPHardError, AMQPSoftError};
 use lapin::types::{ShortString, is_sendable_short_string};
 use lapin::{Channel, ErrorKind};
-use tokio::sync::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::connection::BrokerConnection;
@@ -21,20 +21,23 @@ use crate::entity_checks::refuses_access;
 use crate::error::describe;
 use crate::passive::inspect;
 use crate::reported;
-use crate::settings::Settings;
+use crate::settings::{PROBE_CLOSE_LIMIT, Settings};
 
 const PREFIX: &str = "amq.rabbitmq.reply-to.";
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a route waits for the check of another, before it makes its own on a further connection.
+const MAX_WAIT: Duration = Duration::from_millis(500);
 
 /// Returns whether an address is a requester's channel instead of a queue.
-pub(crate) fn is_direct_reply(exchange: &str, routing_key: &str) -> bool {
-    exchange.is_empty() && routing_key.starts_with(PREFIX)
+pub(crate) fn is_direct_reply(address: &Address) -> bool {
+    address.exchange.is_empty() && address.routing_key.starts_with(PREFIX)
 }
 
 /// The checks of one connector. Connects when the first address is checked.
 pub(crate) struct DirectReplies {
     settings: Arc<Settings>,
-    probe: Mutex<Option<Probe>>,
+    turn: Semaphore,
+    idle: Mutex<Option<Probe>>,
 }
 
 struct Probe {
@@ -51,17 +54,21 @@ enum Requester {
 
 impl DirectReplies {
     pub(crate) fn new(settings: Arc<Settings>) -> Self {
-        Self { settings, probe: Mutex::default() }
+        Self { settings, turn: Semaphore::new(1), idle: Mutex::default() }
     }
 
     /// Returns the error for each direct reply-to address in `burst` whose requester has gone. `peer` is the broker to ask.
     pub(crate) async fn unreachable(&self, burst: &[Message], peer: &str) -> HashMap<String, DeliveryError> {
         let addresses = burst.iter().map(|message| &message.address);
-        let addresses = addresses.filter(|address| is_direct_reply(&address.exchange, &address.routing_key));
+        let addresses = addresses.filter(|address| is_direct_reply(address));
         let mut addresses: Vec<_> = addresses.map(|address| address.routing_key.as_str()).collect();
         addresses.sort_unstable();
         addresses.dedup();
-        let (mut probe, mut errors) = (self.probe.lock().await, HashMap::new());
+        if addresses.is_empty() {
+            return HashMap::new();
+        }
+        let _turn = timeout(MAX_WAIT, self.turn.acquire()).await;
+        let (mut probe, mut errors) = (self.idle().take(), HashMap::new());
         for address in addresses {
             // An address that AMQP cannot carry is refused when it is encoded.
             if !is_sendable_short_string(address) {
@@ -90,15 +97,23 @@ impl DirectReplies {
                 }
             }
         }
+        let spare = probe.and_then(|probe| self.idle().replace(probe));
+        if let Some(spare) = spare {
+            spare.link.close(PROBE_CLOSE_LIMIT).await;
+        }
         errors
     }
 
     pub(crate) async fn close(&self, limit: Duration) {
-        // If a check holds the lock, its socket is closed when the connector is dropped.
-        let probe = self.probe.try_lock().ok().and_then(|mut probe| probe.take());
+        // The socket of a running check is closed when the connector is dropped.
+        let probe = self.idle().take();
         if let Some(probe) = probe {
             probe.link.close(limit).await;
         }
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Option<Probe>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The probe is out of its slot meanwhile, so a timeout discards it.

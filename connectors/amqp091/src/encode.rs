@@ -26,6 +26,8 @@ const PERSISTENT: u8 = 2;
 pub(crate) struct Publish {
     pub(crate) exchange: ShortString,
     pub(crate) routing_key: ShortString,
+    /// Whether the broker must return the message if it has no queue for it, instead of dropping it.
+    pub(crate) mandatory: bool,
     pub(crate) properties: BasicProperties,
     pub(crate) body: Bytes,
 }
@@ -101,6 +103,7 @@ impl Publish {
         Ok(Self {
             exchange: short("exchange", address.exchange)?,
             routing_key: short("routing key", address.routing_key)?,
+            mandatory: true,
             properties,
             body: message.body.into_bytes(),
         })

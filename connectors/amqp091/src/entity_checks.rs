@@ -1,61 +1,49 @@
 //! Checks that exchanges and queues exist, and that queues are not streams.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{BrokerEntity, Fault, FaultKind, QueueCounts, Reporter};
-use lapin::options::{BasicConsumeOptions, BasicQosOptions};
+use lapin::ErrorKind;
 use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
-use lapin::{Channel, ErrorKind};
 
+use crate::broker_channel::BrokerChannel;
 use crate::connection::BrokerConnection;
 use crate::error::{OpenError, absence, describe};
-use crate::passive::{inspect, look};
 
 /// A consumer that is counted this often is not one whose channel has just closed.
 const CONSUMER_POLLS: u32 = 20;
 const CONSUMER_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Returns a description of each missing exchange or queue, or an error if the connection fails.
+/// Returns why an exchange or queue is missing or unusable, or an error if the connection fails.
 pub(crate) async fn missing(
-    link: Arc<BrokerConnection>,
+    link: &BrokerConnection,
     reporter: &Reporter,
-    wanted: &[BrokerEntity],
-) -> Result<Vec<String>, OpenError> {
-    let mut missing = Vec::new();
-    let mut channel: Option<Channel> = None;
-    for place in wanted {
-        let (BrokerEntity::Exchange(name) | BrokerEntity::Queue(name)) = place;
-        let Ok(short) = ShortString::try_new(name.as_str()) else {
-            missing.push(format!("{place}: AMQP allows names of at most 255 bytes, but this one has {}", name.len()));
-            continue;
-        };
-        if matches!(place, BrokerEntity::Exchange(name) if name.is_empty()) {
-            continue;
-        }
-        let open = match channel.take() {
-            Some(open) => open,
-            None => link.connection.create_channel().await?,
-        };
-        match look(&open, place, short).await {
-            Ok(()) => channel = Some(open),
-            // The broker has closed the channel.
-            Err(error) if error.is_amqp_soft_error() => {
-                let hint = if refuses_access(&error) { NO_PERMISSION_HINT } else { "" };
-                let reason = format!("{place}: {}{hint}", describe(&error));
-                missing.push(absence(&error).map_or_else(
-                    || reason.clone(),
-                    |cause| {
-                        let fault = Fault::plain(FaultKind::Other, format!("{place}: {cause}")).because(&reason);
-                        reporter.report(fault.edit(|it| it.subject = place.to_string()))
-                    },
-                ));
-            }
-            Err(error) => return Err(error.into()),
-        }
+    place: &BrokerEntity,
+) -> Result<Option<String>, OpenError> {
+    let (BrokerEntity::Exchange(name) | BrokerEntity::Queue(name)) = place;
+    let Ok(short) = ShortString::try_new(name.as_str()) else {
+        return Ok(Some(format!("{place}: AMQP allows names of at most 255 bytes, but this one has {}", name.len())));
+    };
+    if matches!(place, BrokerEntity::Exchange(name) if name.is_empty()) {
+        return Ok(None);
     }
-    Ok(missing)
+    let channel = link.spare_channel().await?;
+    match channel.look(place, short).await {
+        Ok(()) => {
+            link.keep(channel);
+            Ok(None)
+        }
+        // The broker has closed the channel.
+        Err(error) if error.is_amqp_soft_error() => {
+            let hint = if refuses_access(&error) { NO_PERMISSION_HINT } else { "" };
+            let reason = format!("{place}: {}{hint}", describe(&error));
+            let Some(cause) = absence(&error) else { return Ok(Some(reason)) };
+            let fault = Fault::plain(FaultKind::Other, format!("{place}: {cause}")).because(reason);
+            Ok(Some(reporter.report(fault.edit(|it| it.subject = place.to_string()))))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// The hint appended when the broker refuses a passive declaration.
@@ -67,20 +55,14 @@ pub(crate) fn refuses_access(error: &lapin::Error) -> bool {
     matches!(refusal.kind(), AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED))
 }
 
-pub(crate) async fn counts(channel: &Channel, queue: &ShortString) -> lapin::Result<QueueCounts> {
-    let queue = inspect(channel, queue).await?;
-    Ok(QueueCounts { ready: queue.message_count(), consumers: queue.consumer_count() })
-}
-
-/// Like [`counts`], on a channel that stays open for the next call. Returns `None` if the broker refuses.
+/// Counts a queue on a channel that stays open for the next call. Returns `None` if the broker refuses.
 pub(crate) async fn poll_counts(link: &BrokerConnection, queue: &str) -> Result<Option<QueueCounts>, OpenError> {
     let Ok(queue) = ShortString::try_new(queue) else { return Ok(None) };
     let _request = link.backlog().request();
-    let spare = link.spare_channels().pop();
-    let channel = if let Some(channel) = spare { channel } else { link.channel().await? };
-    match counts(&channel.0, &queue).await {
+    let channel = link.spare_channel().await?;
+    match channel.counts(&queue).await {
         Ok(counts) => {
-            link.spare_channels().push(channel);
+            link.keep(channel);
             Ok(Some(counts))
         }
         Err(error) if error.is_amqp_soft_error() => Ok(None),
@@ -91,9 +73,9 @@ pub(crate) async fn poll_counts(link: &BrokerConnection, queue: &str) -> Result<
 /// Waits until the queue counts no consumer whose channel has just closed, and returns whether one remains. RabbitMQ
 /// confirms a close before a quorum queue has taken back that channel's messages, so a new consumer would get later ones
 /// first.
-pub(crate) async fn wait_for_closed_consumers(channel: &Channel, queue: &ShortString) -> lapin::Result<bool> {
+pub(crate) async fn wait_for_closed_consumers(channel: &BrokerChannel, queue: &ShortString) -> lapin::Result<bool> {
     for _ in 0..CONSUMER_POLLS {
-        if inspect(channel, queue).await?.consumer_count() == 0 {
+        if channel.counts(queue).await?.consumers == 0 {
             return Ok(false);
         }
         tokio::time::sleep(CONSUMER_POLL_INTERVAL).await;
@@ -101,17 +83,12 @@ pub(crate) async fn wait_for_closed_consumers(channel: &Channel, queue: &ShortSt
     Ok(true)
 }
 
-/// Returns a description of each queue that is a stream, or an error if the connection fails.
-pub(crate) async fn streams(link: Arc<BrokerConnection>, queues: &[String]) -> Result<Vec<String>, OpenError> {
-    let mut streams = Vec::new();
-    for name in queues {
-        // A name that is too long is reported as missing instead.
-        let Ok(queue) = ShortString::try_new(name.as_str()) else { continue };
-        if is_stream(&link, &queue).await? {
-            streams.push(stream(name).reveal().reason.clone());
-        }
-    }
-    Ok(streams)
+/// Returns why a queue cannot be consumed if it is a stream, or an error if the connection fails.
+pub(crate) async fn unfit(link: &BrokerConnection, place: &BrokerEntity) -> Result<Option<String>, OpenError> {
+    let (BrokerEntity::Exchange(name) | BrokerEntity::Queue(name)) = place;
+    // A name that is too long is reported as missing instead.
+    let Ok(queue) = ShortString::try_new(name.as_str()) else { return Ok(None) };
+    Ok(is_stream(link, &queue).await?.then(|| stream(name).reveal().reason.clone()))
 }
 
 /// Returns the fault of a source queue that is a stream.
@@ -132,11 +109,11 @@ pub(crate) async fn is_stream(link: &BrokerConnection, queue: &ShortString) -> R
     if !link.is_rabbitmq() {
         return Ok(false);
     }
-    let (channel, _place) = link.channel().await?;
-    channel.basic_qos(0, BasicQosOptions::default()).await?;
+    let channel = link.channel().await?;
+    channel.qos(0).await?;
     let mut arguments = FieldTable::default();
     arguments.insert("x-stream-offset".into(), AMQPValue::LongString("next".into()));
-    match channel.basic_consume(queue.clone(), "".into(), BasicConsumeOptions::default(), arguments).await {
+    match channel.consume(queue, "".into(), arguments).await {
         Ok(_) => Ok(false),
         Err(error) if error.is_amqp_soft_error() => Ok(describe(&error).contains("prefetch count is not set")),
         Err(error) => Err(error.into()),

@@ -34,15 +34,48 @@ pub(crate) enum OpenError {
     /// The connection has reached the channel limit learned when the broker closed the previous one.
     #[error("{NO_CHANNEL}")]
     Limited,
+    /// The broker has not answered a request.
+    #[error("{}", .0.reveal().reason)]
+    Unanswered(Fault),
     /// Any other failure; retried after a delay.
     #[error("{0}")]
     Other(String),
 }
 
+impl OpenError {
+    pub(crate) fn into_fault(self) -> Fault {
+        match self {
+            Self::Unanswered(fault) => fault,
+            other => Fault::plain(FaultKind::Connection, other.to_string()),
+        }
+    }
+}
+
 impl From<lapin::Error> for OpenError {
     fn from(error: lapin::Error) -> Self {
-        if matches!(error.kind(), ErrorKind::ChannelsLimitReached) { Self::Full } else { Self::Other(describe(&error)) }
+        match error.kind() {
+            ErrorKind::ChannelsLimitReached => Self::Full,
+            _ if is_unanswered(&error) => Self::Unanswered(fault_of(&error)),
+            _ => Self::Other(describe(&error)),
+        }
     }
+}
+
+/// A request has reached its [time limit](crate::request_limit). It travels in lapin's error type.
+#[derive(Debug, thiserror::Error)]
+#[error("the broker has not answered {request} for {} s", limit.as_secs())]
+pub(crate) struct Unanswered {
+    pub(crate) request: &'static str,
+    pub(crate) limit: Duration,
+}
+
+pub(crate) fn is_unanswered(error: &lapin::Error) -> bool {
+    matches!(error.kind(), ErrorKind::IOError(source) if source.get_ref().is_some_and(|it| it.is::<Unanswered>()))
+}
+
+/// Returns whether the broker has closed a whole connection because it could not carry out a request on one channel.
+pub(crate) fn is_failed_request(reason: &str) -> bool {
+    ["541 INTERNAL_ERROR", "506 RESOURCE_ERROR", "540 NOT_IMPLEMENTED"].iter().any(|reply| reason.contains(reply))
 }
 
 /// The reason reported when the connection is lost while a channel is being opened.
@@ -295,6 +328,11 @@ pub(crate) fn closed_channel() -> Fault {
 /// Classifies the error that has closed a channel or an established connection.
 pub(crate) fn fault_of(error: &lapin::Error) -> Fault {
     let reason = describe(error);
+    if is_unanswered(error) {
+        let remedy =
+            "check the broker's load and log, and the state of the route's queue; the route tries again by itself";
+        return Fault::new(FaultKind::Other, reason, remedy);
+    }
     let ErrorKind::ProtocolError(refusal) = error.kind() else { return Fault::plain(FaultKind::Connection, reason) };
     let text = refusal.get_message().as_str();
     let named = |before| Some(text.strip_prefix(before)?.split_once(" in vhost")?.0);

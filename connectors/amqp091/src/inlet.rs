@@ -10,21 +10,21 @@ use connector_api::{Delivery, Fault, FaultKind, Inlet, InletError, InletOptions,
 use futures_util::future::BoxFuture;
 use futures_util::stream::Peekable;
 use futures_util::{FutureExt, StreamExt};
-use lapin::options::{BasicConsumeOptions, BasicPublishOptions, BasicQosOptions};
-use lapin::types::{FieldTable, ShortString};
-use lapin::{BasicProperties, Channel, Consumer};
+use lapin::options::BasicPublishOptions;
+use lapin::types::ShortString;
+use lapin::{BasicProperties, Consumer};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Sleep, sleep, timeout};
 
-use crate::channels::ChannelPermit;
 use crate::closing_inlets::ClosingInlets;
 use crate::connection::{BrokerConnection, loss};
 use crate::decode::incoming;
-use crate::deliveries::{ChannelDeliveries, ConsumedQueue, window};
-use crate::error::{CONNECTION_LOST, OpenError, closed_channel, fault_of};
+use crate::deliveries::{ChannelDeliveries, window};
+use crate::error::{OpenError, closed_channel, fault_of};
+use crate::reported;
 use crate::route_failures::RouteFailures;
-use crate::{entity_checks, large_properties, passive, reported};
+use crate::subscribing::{SubscribeError, Subscriber, consumer_tag};
 
 /// How long to wait for the supervisor's periodic check to report why a connection was lost.
 const LOSS_LIMIT: Duration = Duration::from_secs(3);
@@ -36,20 +36,16 @@ const CHANNEL_CHECK: Duration = Duration::from_millis(250);
 pub(crate) async fn inlet(
     link: Arc<BrokerConnection>,
     options: InletOptions,
-    routes: Arc<RouteFailures>,
+    subscriber: Arc<Subscriber>,
     reporter: Arc<Reporter>,
     departures: Arc<ClosingInlets>,
 ) -> Result<Box<dyn Inlet>, OpenError> {
-    let mut lost = link.lost.subscribe();
-    let subscribed = tokio::select! {
-        subscribed = subscribe(&link, &options) => subscribed,
-        _ = lost.wait_for(Option::is_some) => return Err(OpenError::Other(CONNECTION_LOST.to_owned())),
-    };
+    let subscribed = subscriber.subscribe(&link, &options).await;
     let InletOptions { route, address: queue, .. } = options;
     let mut inlet = AmqpInlet {
         route,
         queue,
-        routes,
+        routes: Arc::clone(&subscriber.routes),
         reporter,
         steady: Box::pin(sleep(reconnect::STEADY)),
         took: false,
@@ -62,7 +58,7 @@ pub(crate) async fn inlet(
                 runtime: Handle::current(),
                 deliveries,
                 consumer: Some(Box::new(consumer)),
-                lost,
+                lost: link.lost.subscribe(),
                 departures,
             });
         }
@@ -70,96 +66,6 @@ pub(crate) async fn inlet(
         Err(SubscribeError::NotOpened(reason)) => return Err(reason),
     }
     Ok(Box::new(inlet))
-}
-
-/// The reason why `basic.consume` did not succeed.
-enum SubscribeError {
-    /// The broker refused the consumer, or the queue is unsuitable.
-    Refused(Fault),
-    NotOpened(OpenError),
-}
-
-impl From<lapin::Error> for SubscribeError {
-    fn from(error: lapin::Error) -> Self {
-        if error.is_amqp_soft_error() { Self::Refused(fault_of(&error)) } else { Self::NotOpened(error.into()) }
-    }
-}
-
-impl From<OpenError> for SubscribeError {
-    fn from(reason: OpenError) -> Self {
-        Self::NotOpened(reason)
-    }
-}
-
-type ActiveSubscription = (Arc<ChannelDeliveries>, Peekable<Consumer>);
-
-async fn subscribe(link: &BrokerConnection, options: &InletOptions) -> Result<ActiveSubscription, SubscribeError> {
-    let InletOptions { route, address, prefetch } = options;
-    let queue = ShortString::try_new(address.as_str()).map_err(|_| {
-        let cause = format!("the queue name has {} bytes, but AMQP allows at most 255", address.len());
-        SubscribeError::Refused(Fault::new(FaultKind::Other, cause, "correct from.queue"))
-    })?;
-    let _request = link.backlog().request();
-    let (channel, place) = link.channel().await?;
-    let (may_inspect, had_consumer) = match entity_checks::wait_for_closed_consumers(&channel, &queue).await {
-        Ok(had_consumer) => (true, had_consumer),
-        // Some RabbitMQ releases require the configure permission for this. The refusal has closed the channel.
-        Err(error) if entity_checks::refuses_access(&error) => (false, false),
-        Err(error) => return Err(error.into()),
-    };
-    // A prefetch of 0 would mean unlimited.
-    let source = ConsumedQueue { queue, prefetch: (*prefetch).max(1), may_inspect, had_consumer };
-    if may_inspect {
-        let (deliveries, mut consumer) = consume(link, (channel, place), &source, route).await?;
-        if !may_be_stream(&deliveries, &mut consumer).await? {
-            return Ok((deliveries, consumer));
-        }
-        drop(deliveries.channel.close(200, "OK".into()).await);
-    } else {
-        drop((channel, place));
-    }
-    if entity_checks::is_stream(link, &source.queue).await? {
-        return Err(SubscribeError::Refused(entity_checks::stream(address)));
-    }
-    consume(link, link.channel().await?, &source, route).await
-}
-
-/// Returns whether the queue may be a stream. A stream reports zero consumers, but so does a quorum queue that has just
-/// lost its leader. The reply may be queued behind more deliveries than the backlog holds, so a first delivery without
-/// a stream offset also rules out a stream.
-async fn may_be_stream(deliveries: &ChannelDeliveries, consumer: &mut Peekable<Consumer>) -> lapin::Result<bool> {
-    let has_offset = async {
-        let first = Pin::new(consumer).peek().await?.as_ref().ok()?;
-        let (properties, _) = large_properties::unpack(first.properties.clone(), first.data.clone().into());
-        Some(properties.headers().as_ref().is_some_and(|headers| headers.contains_key("x-stream-offset")))
-    };
-    tokio::select! {
-        biased;
-        Some(false) = has_offset => Ok(false),
-        queue = passive::inspect(&deliveries.channel, &deliveries.source.queue) => Ok(queue?.consumer_count() == 0),
-    }
-}
-
-async fn consume(
-    link: &BrokerConnection,
-    channel: (Channel, ChannelPermit),
-    source: &ConsumedQueue,
-    route: &str,
-) -> Result<ActiveSubscription, SubscribeError> {
-    let deliveries = ChannelDeliveries::new(channel, source.clone(), link.backlog());
-    link.register(&deliveries);
-    let channel = &deliveries.channel;
-    channel.basic_qos(source.prefetch, BasicQosOptions::default()).await?;
-    let (options, arguments) = (BasicConsumeOptions::default(), FieldTable::default());
-    let consumer = channel.basic_consume(source.queue.clone(), consumer_tag(route), options, arguments).await?;
-    Ok((deliveries, consumer.peekable()))
-}
-
-/// Returns the tag that operators see in the broker's list of consumers.
-pub(crate) fn consumer_tag(route: &str) -> ShortString {
-    let mut tag = format!("mqbridge {route}");
-    tag.truncate(tag.floor_char_boundary(0xFF));
-    ShortString::try_new(tag).unwrap_or_default()
 }
 
 struct AmqpInlet {
@@ -201,6 +107,10 @@ impl Inlet for AmqpInlet {
                     Ok(Delivery { message: incoming(delivery), receipt })
                 }
                 Err(SubscriptionEnd::Channel(fault)) => Err(self.fail(fault)),
+                Err(SubscriptionEnd::Unanswered(fault)) => {
+                    self.routes.isolate(&self.route);
+                    Err(self.fail(fault))
+                }
                 Err(SubscriptionEnd::Cancelled) => {
                     // Since RabbitMQ 4.3 a consumer timeout also cancels the consumer. It can only occur with an
                     // unsettled delivery.
@@ -240,14 +150,13 @@ impl Inlet for AmqpInlet {
     fn round_trip(&self) -> Option<BoxFuture<'static, ()>> {
         Some(self.request(|deliveries| async move {
             deliveries.flush();
-            // Changes nothing, and needs no permission.
-            deliveries.channel.basic_qos(deliveries.source.prefetch, BasicQosOptions::default()).await
+            deliveries.round_trip().await
         }))
     }
 
     fn append(&self, stream: &str, entry: Bytes) {
         let (InletState::Open(subscription), Ok(stream)) = (&self.state, ShortString::try_new(stream)) else { return };
-        let (channel, options) = (subscription.deliveries.channel.clone(), BasicPublishOptions::default());
+        let (channel, options) = (subscription.deliveries.channel.raw.clone(), BasicPublishOptions::default());
         // A failure closes the channel, which `receive` reports.
         subscription.runtime.spawn(async move {
             drop(channel.basic_publish("".into(), stream, options, &entry, BasicProperties::default()).await);
@@ -256,11 +165,11 @@ impl Inlet for AmqpInlet {
 
     fn queue_counts(&self) -> BoxFuture<'static, Option<QueueCounts>> {
         let InletState::Open(subscription) = &self.state else { return std::future::ready(None).boxed() };
-        let (channel, source) = (subscription.deliveries.channel.clone(), subscription.deliveries.source.clone());
+        let deliveries = Arc::clone(&subscription.deliveries);
         let answer = async move {
-            let queue = source.may_inspect.then_some(&source.queue)?;
-            // A failure closes the channel, which `receive` reports.
-            entity_checks::counts(&channel, queue).await.ok()
+            deliveries.source.may_inspect.then_some(())?;
+            // `receive` reports a failure.
+            deliveries.counts().await.inspect_err(|error| deliveries.on_request_failed(error)).ok()
         };
         answer.boxed()
     }
@@ -289,9 +198,12 @@ impl AmqpInlet {
         F: Future<Output = lapin::Result<()>> + Send + 'static,
     {
         let InletState::Open(subscription) = &self.state else { return std::future::pending().boxed() };
-        let answer = request(Arc::clone(&subscription.deliveries));
+        let deliveries = Arc::clone(&subscription.deliveries);
+        let answer = request(Arc::clone(&deliveries));
         async move {
-            if answer.await.is_err() {
+            if let Err(error) = answer.await {
+                deliveries.on_request_failed(&error);
+                drop(deliveries);
                 std::future::pending::<()>().await;
             }
         }
@@ -326,6 +238,8 @@ impl fmt::Debug for AmqpInlet {
 enum SubscriptionEnd {
     /// The broker closed the channel.
     Channel(Fault),
+    /// The broker has not answered a request on the channel.
+    Unanswered(Fault),
     /// The broker cancelled the consumer.
     Cancelled,
     Connection(Option<String>),
@@ -348,6 +262,9 @@ impl Subscription {
     async fn next(&mut self) -> Result<lapin::message::Delivery, SubscriptionEnd> {
         loop {
             let Some(consumer) = &mut self.consumer else { return Err(SubscriptionEnd::Cancelled) };
+            if let Some(fault) = self.deliveries.unanswered() {
+                return Err(SubscriptionEnd::Unanswered(fault.clone()));
+            }
             self.deliveries.requeue_pending();
             let is_connected = self.lost.borrow().is_none();
             let item = tokio::select! {
@@ -357,7 +274,7 @@ impl Subscription {
                 reason = loss(&mut self.lost) => return Err(SubscriptionEnd::Connection(Some(reason))),
                 () = self.deliveries.moved() => continue,
             };
-            let is_open = self.deliveries.channel.status().connected();
+            let is_open = self.deliveries.channel.is_open();
             match item {
                 // A delivery on a closed channel cannot be settled; the broker redelivers it.
                 Some(Ok(_)) if !is_open => self.deliveries.account.release_oldest(),

@@ -12,15 +12,18 @@
 //!
 //! Only routes that [ask for it](Connector::declare) create anything in the broker. A missing exchange closes the
 //! outlet's channel: in-flight messages settle as [`DeliveryError::Retry`](connector_api::DeliveryError::Retry) with
-//! the broker's reply text, and the route's next outlet opens after a backoff of up to ten seconds. An exchange deleted
-//! under load may close the whole connection once, because lapin keeps writing to the closed channel; no message is
-//! lost. A missing or deleted queue fails the inlet, with the same backoff.
+//! the broker's reply text, and the route's next outlet opens after a backoff of up to ten seconds. A missing or deleted
+//! queue fails the inlet, with the same backoff.
+//!
+//! Every request has a time limit. A route whose request gets no answer, or makes the broker close the connection, makes
+//! its next attempts on connections of its own.
 //!
 //! Deliveries are untrusted input and are sanitized before lapin parses them: deeply nested headers would otherwise
 //! overflow the stack.
 
 mod attribution;
 mod backlog;
+mod broker_channel;
 mod burst;
 mod channels;
 mod closing_inlets;
@@ -31,6 +34,7 @@ mod converted;
 mod cork;
 mod declarations;
 mod decode;
+mod delayed_exchange;
 mod deliveries;
 mod direct_reply;
 mod encode;
@@ -38,7 +42,6 @@ mod entity_checks;
 mod error;
 mod in_flight;
 mod inlet;
-mod large_properties;
 mod login;
 mod on_demand;
 mod opening;
@@ -46,14 +49,18 @@ mod outlet;
 mod passive;
 mod pool;
 mod pool_status;
+mod probe;
 mod publisher;
 mod replicas;
 mod reported;
+mod request_limit;
 mod route_failures;
 mod runtime;
 mod sanitize;
 mod settings;
+mod side_connections;
 mod stream;
+mod subscribing;
 mod supervised;
 mod supervisor;
 mod tls;
@@ -71,7 +78,6 @@ use connector_api::{
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join4};
 use tokio::sync::{Semaphore, watch};
-use tokio::time::timeout;
 
 pub use config::{Amqp091Config, TlsFiles};
 pub use connector_api::{BrokerUri, UriError};
@@ -86,7 +92,9 @@ use crate::outlet::OutletOpener;
 use crate::pool::ConnectionPool;
 use crate::replicas::ReadingPools;
 use crate::settings::{CONNECT_TIMEOUT, ConnectionPurpose, PROBE_CLOSE_LIMIT, Settings};
+use crate::side_connections::SideConnections;
 use crate::stream::Start;
+use crate::subscribing::Subscriber;
 
 /// Log targets to silence: lapin duplicates this crate's events.
 pub const CHATTY_LOG_TARGETS: [&str; 1] = ["lapin"];
@@ -103,6 +111,7 @@ pub struct Amqp091Connector {
     /// Counts the outlets that keep their channel while they are idle.
     standing_outlets: Arc<Semaphore>,
     consuming: ConnectionPool,
+    subscriber: Arc<Subscriber>,
     reading: ReadingPools,
     departures: Arc<ClosingInlets>,
     declarations: Declarations,
@@ -125,54 +134,25 @@ impl Amqp091Connector {
         let settings = Arc::new(settings);
         let [publishing, consuming] = [ConnectionPurpose::Publishing, ConnectionPurpose::Consuming]
             .map(|purpose| ConnectionPool::new(purpose, &settings));
-        let declarations = Declarations::new(Arc::clone(&settings));
-        let direct_replies = Arc::new(DirectReplies::new(Arc::clone(&settings)));
+        let side = Arc::new(SideConnections::new(Arc::clone(&settings)));
+        let declarations = Declarations::new(Arc::clone(&settings), Arc::clone(&side));
+        let subscriber = Arc::new(Subscriber { routes: Arc::clone(&consuming.routes), side: Arc::clone(&side) });
+        let reading = ReadingPools::new(Arc::clone(&settings), Arc::clone(&side));
+        let direct_replies = DirectReplies::new(Arc::clone(&settings));
         let (publishing, confirm_timeout) = (Arc::new(publishing), settings.broker.confirm_timeout);
-        let outlets = Arc::new(OutletOpener { pool: Arc::clone(&publishing), confirm_timeout, direct_replies });
+        let outlets = Arc::new(OutletOpener { pool: Arc::clone(&publishing), confirm_timeout, direct_replies, side });
         let standing_outlets = Arc::new(Semaphore::new(STANDING_OUTLETS));
         Ok(Self {
-            reading: ReadingPools::new(Arc::clone(&settings)),
+            reading,
             settings,
             publishing,
             outlets,
             standing_outlets,
             consuming,
+            subscriber,
             departures: Arc::default(),
             declarations,
         })
-    }
-
-    /// Opens a probe connection to the first URI that accepts the login.
-    async fn visit(&self, limit: Duration) -> Result<BrokerConnection, String> {
-        let uris = &self.settings.broker.uris.current().uris;
-        let share = limit / u32::try_from(uris.len()).unwrap_or(u32::MAX);
-        let mut reasons = Vec::new();
-        for uri in uris {
-            match BrokerConnection::open(uri, &self.settings, ConnectionPurpose::Probing, share).await {
-                Ok(link) => return Ok(link),
-                Err(error) => reasons.push(self.settings.reporter.report(error.into())),
-            }
-        }
-        Err(reasons.join("; "))
-    }
-
-    /// Runs a query on a temporary connection. `what` names the query in the timeout error.
-    async fn ask<T, A>(
-        &self,
-        limit: Duration,
-        what: &str,
-        question: impl FnOnce(Arc<BrokerConnection>) -> A,
-    ) -> Result<T, String>
-    where
-        A: Future<Output = Result<T, error::OpenError>>,
-    {
-        let share = limit / 2;
-        let link = Arc::new(self.visit(share).await?);
-        let answer = timeout(share, question(Arc::clone(&link))).await;
-        link.close(PROBE_CLOSE_LIMIT).await;
-        let silent = || format!("no answer within {} s while checking {what}", share.as_secs_f32());
-        let answer = answer.map_or_else(|_| Err(silent()), |answer| answer.map_err(|error| error.to_string()));
-        answer.map_err(|reason| format!("{}: {reason}", link.peer))
     }
 }
 
@@ -253,10 +233,10 @@ impl Connector for Amqp091Connector {
                 // It has failed, so it has messages, and should report what it waits for.
                 on_demand(Some(open().await))
             } else {
-                let declare = |link: Arc<BrokerConnection>, _| async move {
+                let declare = |link: Arc<BrokerConnection>| async move {
                     Box::pin(self.declarations.declare(route, &link, Usage::Publishing)).await
                 };
-                self.publishing.visit(route, declare).await;
+                self.publishing.open(route, declare).await;
                 on_demand(None)
             };
             self.declarations.guard(route, outlet)
@@ -270,10 +250,10 @@ impl Connector for Amqp091Connector {
         async move {
             self.departures.finish(&options.address).await;
             let options = &options;
-            let open = |link: Arc<BrokerConnection>, _| async move {
+            let open = |link: Arc<BrokerConnection>| async move {
                 self.declarations.declare(&options.route, &link, Usage::Reading).await?;
-                let (routes, reporter) = (Arc::clone(&lane.routes), Arc::clone(&lane.settings.reporter));
-                let inlet = inlet::inlet(link, options.clone(), routes, reporter, Arc::clone(&self.departures));
+                let (subscriber, reporter) = (Arc::clone(&self.subscriber), Arc::clone(&lane.settings.reporter));
+                let inlet = inlet::inlet(link, options.clone(), subscriber, reporter, Arc::clone(&self.departures));
                 opening::cancel_safe(inlet.boxed(), &options.address, &self.departures).await
             };
             lane.open(&options.route, open).await
@@ -283,7 +263,7 @@ impl Connector for Amqp091Connector {
 
     fn queue_counts<'a>(&'a self, route: &'a str, queue: &'a str) -> BoxFuture<'a, Option<QueueCounts>> {
         self.consuming.start();
-        let count = move |link: Arc<BrokerConnection>, _| async move { entity_checks::poll_counts(&link, queue).await };
+        let count = move |link: Arc<BrokerConnection>| async move { self.subscriber.counts(&link, route, queue).await };
         self.departures.finish(queue).then(move |()| self.consuming.open(route, count)).boxed()
     }
 
@@ -308,12 +288,17 @@ impl Connector for Amqp091Connector {
     }
 
     fn unfit<'a>(&'a self, sources: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
-        self.ask(limit, "which queues are streams", |link| entity_checks::streams(link, sources)).boxed()
+        async move {
+            let queues: Vec<_> = sources.iter().cloned().map(BrokerEntity::Queue).collect();
+            probe::each(&self.settings, &queues, limit, |link, _, queue| entity_checks::unfit(link, queue).boxed())
+                .await
+        }
+        .boxed()
     }
 
     fn probe(&self, limit: Duration) -> BoxFuture<'_, Result<(), String>> {
         async move {
-            let link = self.visit(limit).await?;
+            let link = probe::connect(&self.settings, limit).await?;
             link.close(PROBE_CLOSE_LIMIT).await;
             Ok(())
         }
@@ -325,8 +310,8 @@ impl Connector for Amqp091Connector {
         wanted: &'a [BrokerEntity],
         limit: Duration,
     ) -> BoxFuture<'a, Result<Vec<String>, String>> {
-        self.ask(limit, "whether the exchanges and queues exist", |link| {
-            entity_checks::missing(link, &self.settings.reporter, wanted)
+        probe::each(&self.settings, wanted, limit, |link, settings, place| {
+            entity_checks::missing(link, &settings.reporter, place).boxed()
         })
         .boxed()
     }

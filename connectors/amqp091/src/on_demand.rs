@@ -1,6 +1,6 @@
 //! An outlet that has a channel only while it is in use.
 //!
-//! Every 128 channels need another connection with 8 MiB of buffers, which thousands of idle routes should not pay for.
+//! Each channel costs the broker several processes and counts towards its limits, which matters with thousands of routes.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;

@@ -1,12 +1,12 @@
 //! The pool of a connector's connections for one purpose: publishing or consuming.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind, Status, reconnect};
 use futures_util::future::join_all;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::connection::{BrokerConnection, CHANNEL_RELEASE_DELAY};
@@ -19,9 +19,13 @@ use crate::supervised::SupervisedConnection;
 /// How long to wait for an additional connection before checking the earlier ones for a free channel again.
 const EXTRA_CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The most connections that isolated routes have for themselves. Further such routes use the shared ones.
+const MAX_OWN_CONNECTIONS: usize = 32;
+/// The numbers of those connections begin here.
+const FIRST_OWN: usize = 1 << 16;
+
 /// A pool of connections that grows when channels run out. Each outlet and inlet needs a channel, and RabbitMQ allows
-/// 2,047 per connection by default. Outlets are spread over more connections earlier, if the broker allows them: see
-/// [`SupervisedConnection::outlet_permit`].
+/// 2,047 per connection by default.
 ///
 /// A channel that the broker has refused is retried on the last connection: see [`ChannelLimiter`](crate::channels).
 pub(crate) struct ConnectionPool {
@@ -36,7 +40,24 @@ pub(crate) struct ConnectionPool {
 struct PoolState {
     first: Arc<SupervisedConnection>,
     further: BTreeMap<usize, Arc<SupervisedConnection>>,
+    next_own: usize,
     is_closed: bool,
+}
+
+/// A connection of one route. It is closed when this is dropped.
+pub(crate) struct OwnConnection {
+    lane: Arc<SupervisedConnection>,
+    pool: Weak<ConnectionPool>,
+    number: usize,
+}
+
+impl Drop for OwnConnection {
+    fn drop(&mut self) {
+        self.lane.stop();
+        if let Some(pool) = self.pool.upgrade() {
+            pool.state().further.remove(&self.number);
+        }
+    }
 }
 
 impl ConnectionPool {
@@ -49,7 +70,7 @@ impl ConnectionPool {
             settings: Arc::clone(settings),
             routes: Arc::default(),
             status,
-            state: Mutex::new(PoolState { first, further: BTreeMap::new(), is_closed: false }),
+            state: Mutex::new(PoolState { first, further: BTreeMap::new(), next_own: FIRST_OWN, is_closed: false }),
             held_up: Mutex::default(),
         }
     }
@@ -76,35 +97,7 @@ impl ConnectionPool {
     }
 
     /// Opens a route's outlet or inlet by calling `open` on a connection, and retries until that succeeds.
-    /// An outlet keeps the permit for as long as its channel.
-    pub(crate) async fn open<T, F>(
-        &self,
-        route: &str,
-        open: impl Fn(Arc<BrokerConnection>, Option<OwnedSemaphorePermit>) -> F,
-    ) -> T
-    where
-        F: Future<Output = Result<T, OpenError>>,
-    {
-        self.retry(route, self.purpose == ConnectionPurpose::Publishing, open).await
-    }
-
-    /// Like [`open`](Self::open), for work that leaves no channel open and so needs no further connection.
-    pub(crate) async fn visit<F>(
-        &self,
-        route: &str,
-        work: impl Fn(Arc<BrokerConnection>, Option<OwnedSemaphorePermit>) -> F,
-    ) where
-        F: Future<Output = Result<(), OpenError>>,
-    {
-        self.retry(route, false, work).await;
-    }
-
-    async fn retry<T, F>(
-        &self,
-        route: &str,
-        mut may_spread: bool,
-        open: impl Fn(Arc<BrokerConnection>, Option<OwnedSemaphorePermit>) -> F,
-    ) -> T
+    pub(crate) async fn open<T, F>(&self, route: &str, open: impl Fn(Arc<BrokerConnection>) -> F) -> T
     where
         F: Future<Output = Result<T, OpenError>>,
     {
@@ -113,8 +106,6 @@ impl ConnectionPool {
             sleep(pause).await;
         }
         let (mut failures, mut number) = (0, 0);
-        // Whether an earlier connection was passed over although it may have a free channel.
-        let mut has_skipped = false;
         loop {
             let lane = self.lane(number);
             let refusal = lane.refusal().map(|limit| limit.fault());
@@ -123,14 +114,7 @@ impl ConnectionPool {
                 self.hold_up(route, fault);
             }
             let link = if number == 0 {
-                has_skipped = false;
                 lane.link().await
-            } else if has_skipped {
-                let Some(link) = lane.link_or_failure().await else {
-                    (may_spread, number) = (false, 0);
-                    continue;
-                };
-                link
             } else if let Ok(link) = timeout(EXTRA_CONNECTION_TIMEOUT, lane.link()).await {
                 link
             } else {
@@ -140,27 +124,46 @@ impl ConnectionPool {
                 number = 0;
                 continue;
             };
-            let permit = lane.outlet_permit();
-            if may_spread && permit.is_none() {
-                (has_skipped, number) = (true, number + 1);
-                continue;
-            }
-            match open(link, permit).await {
+            match open(link).await {
                 Ok(opened) => return opened,
-                Err(OpenError::Full) => number += 1,
+                Err(OpenError::Full) => {
+                    number += 1;
+                    continue;
+                }
                 Err(OpenError::Limited) => {
                     number += 1;
                     // Give the routes that had a channel before time to reopen theirs.
                     sleep(CHANNEL_RELEASE_DELAY * 2).await;
+                    continue;
                 }
-                Err(OpenError::Other(reason)) => {
-                    failures += 1;
-                    self.log_retry(route, &reason);
-                    sleep(reconnect::delay(failures)).await;
-                    number = 0;
+                Err(OpenError::Unanswered(fault)) => {
+                    self.routes.isolate(route);
+                    self.hold_up(route, fault);
                 }
+                Err(OpenError::Other(reason)) => self.log_retry(route, &reason),
             }
+            (failures, number) = (failures + 1, 0);
+            sleep(reconnect::delay(failures)).await;
         }
+    }
+
+    /// Opens a connection for one route. Returns `None` if the broker or the pool permits no further one.
+    pub(crate) async fn own_connection(
+        self: &Arc<Self>,
+        route: &str,
+    ) -> Option<(Arc<BrokerConnection>, OwnConnection)> {
+        let own = {
+            let mut state = self.state();
+            if state.further.range(FIRST_OWN..).count() >= MAX_OWN_CONNECTIONS {
+                return None;
+            }
+            state.next_own += 1;
+            let number = state.next_own;
+            let lane = self.add_lane(&mut state, number, &format!("for route {route}"));
+            OwnConnection { lane, pool: Arc::downgrade(self), number }
+        };
+        let link = timeout(EXTRA_CONNECTION_TIMEOUT, own.lane.link_or_failure()).await.ok()??;
+        Some((link, own))
     }
 
     /// Closes the further connections that have no channel, and on which none is being opened.
@@ -188,9 +191,13 @@ impl ConnectionPool {
         if let Some(lane) = if number == 0 { Some(&state.first) } else { state.further.get(&number) } {
             return Arc::clone(lane);
         }
-        // Number the connection name, so that operators can tell the connections apart.
+        self.add_lane(&mut state, number, &(number + 1).to_string())
+    }
+
+    /// `suffix` ends the connection's name, so that operators can tell the connections apart.
+    fn add_lane(&self, state: &mut PoolState, number: usize, suffix: &str) -> Arc<SupervisedConnection> {
         let mut settings = Settings::clone(&self.settings);
-        settings.broker.connection_name = format!("{} {}", self.settings.broker.connection_name, number + 1);
+        settings.broker.connection_name = format!("{} {suffix}", self.settings.broker.connection_name);
         let lane = Arc::new(SupervisedConnection::new(self.purpose, &Arc::new(settings), number, &self.status));
         if !state.is_closed {
             lane.start();

@@ -23,7 +23,11 @@ impl PoolStatus {
     /// Records the status of the connection with this zero-based index.
     pub(crate) fn set(&self, number: usize, status: Status) {
         let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
-        connections.insert(number, status);
+        if number > 0 && status == Status::Closed {
+            connections.remove(&number);
+        } else {
+            connections.insert(number, status);
+        }
         let Some(first) = connections.get(&0) else { return };
         let blocked = connections.values().find(|status| matches!(status, Status::Blocked { .. }));
         let next = blocked.filter(|_| first.is_connected()).unwrap_or(first);

@@ -16,9 +16,8 @@ use crate::attribution::{Confirm, PublishOutcome, ReturnMatcher};
 use crate::burst::OutcomeSetter;
 use crate::confirm::ConfirmFuture;
 use crate::connection::loss;
-use crate::direct_reply::is_direct_reply;
 use crate::encode::Publish;
-use crate::error::{closed_channel, fault_of, is_about_message, is_follow_on_error};
+use crate::error::{closed_channel, fault_of, is_about_message, is_failed_request, is_follow_on_error};
 use crate::in_flight::InFlight;
 use crate::reported;
 use crate::route_failures::RouteFailures;
@@ -72,9 +71,7 @@ const PROGRESS_CHECKS: u32 = 8;
 
 /// Resolves when the message is written to the socket. The first poll hands the frames to lapin.
 pub(crate) async fn write(channel: Arc<Channel>, publish: Publish) -> lapin::Result<ConfirmFuture> {
-    let Publish { exchange, routing_key, properties, body } = publish;
-    // Makes the broker return an unroutable message instead of dropping it. The outlet has checked a direct reply.
-    let mandatory = !is_direct_reply(exchange.as_str(), routing_key.as_str());
+    let Publish { exchange, routing_key, mandatory, properties, body } = publish;
     let options = BasicPublishOptions { mandatory, immediate: false };
     let confirm = channel.basic_publish(exchange, routing_key, options, &body, properties).await?;
     Ok(ConfirmFuture { confirm, mandatory })
@@ -193,7 +190,7 @@ struct PublisherState<W> {
     write: fn(Arc<Channel>, Publish) -> W,
     flight: InFlight<Channel, W, ConfirmFuture, PendingPublish>,
     /// Messages held back until the channel's first message is answered. If the broker closes the channel over that
-    /// one, for example because the exchange is missing, lapin would keep writing to the closed channel, and the broker
+    /// one, for example because the exchange is missing, lapin could queue another behind its `close-ok`, and the broker
     /// would then close the connection and fail all routes. While `handler.cautious` is above zero, every message is
     /// published alone like this.
     held_back: VecDeque<(Publish, PendingPublish)>,
@@ -278,6 +275,8 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
             reporter.report(Fault::new(FaultKind::Other, "the broker confirms nothing", remedy).because(reason));
         if close_reason.is_none() {
             routes.failed(route);
+            // RabbitMQ stops reading from a connection whose messages pile up before a stalled queue.
+            routes.isolate(route);
             reporter.outlet_failed(route, &reason);
         }
         self.give_up(&reason);
@@ -350,6 +349,7 @@ impl ConfirmHandler {
             PublishOutcome::Confirmed => {
                 if !std::mem::replace(&mut self.succeeded, true) {
                     self.routes.reset_backoff(&self.route);
+                    self.routes.end_isolation(&self.route);
                 }
                 Ok(())
             }
@@ -403,20 +403,29 @@ impl ConfirmHandler {
             }
         }
         match &self.close_reason {
-            Some(reason) => ticket.settle(Err(reason.clone())),
+            Some(reason) => self.abandon(ticket, reason.clone()),
             None => self.unexplained.push(ticket),
         }
     }
 
     fn explain(&mut self, others: impl Iterator<Item = PendingPublish>) {
-        for ticket in self.unexplained.drain(..).chain(others) {
+        for ticket in std::mem::take(&mut self.unexplained).into_iter().chain(others) {
             let error = self.close_reason.clone().unwrap_or_else(|| {
                 let lost = self.lost.borrow().clone();
                 let fault = lost.map_or_else(closed_channel, |reason| self.reporter.fault(&reason));
                 reported::retry(&self.reporter, fault)
             });
-            ticket.settle(Err(error));
+            self.abandon(ticket, error);
         }
+    }
+
+    /// A route retries with one message. So if the broker closes the connection over its messages, it does so before
+    /// the channel's first confirm.
+    fn abandon(&self, ticket: PendingPublish, error: DeliveryError) {
+        if !self.answered && is_failed_request(&error.to_string()) {
+            self.routes.isolate(&self.route);
+        }
+        ticket.settle(Err(error));
     }
 }
 

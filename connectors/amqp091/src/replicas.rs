@@ -11,14 +11,17 @@ use futures_util::future::join_all;
 
 use crate::connection::BrokerConnection;
 use crate::declarations::{Declarations, Usage};
-use crate::error::lacks_replica;
+use crate::error::{OpenError, is_failed_request, lacks_replica};
 use crate::pool::ConnectionPool;
 use crate::reported;
+use crate::route_failures::RouteFailures;
 use crate::settings::{ConnectionPurpose, Settings};
-use crate::stream::{self, Start};
+use crate::side_connections::SideConnections;
+use crate::stream::{self, Opened, Start};
 
 pub(crate) struct ReadingPools {
     settings: Arc<Settings>,
+    side: Arc<SideConnections>,
     state: Mutex<State>,
 }
 
@@ -32,8 +35,8 @@ struct State {
 }
 
 impl ReadingPools {
-    pub(crate) fn new(settings: Arc<Settings>) -> Self {
-        Self { settings, state: Mutex::default() }
+    pub(crate) fn new(settings: Arc<Settings>, side: Arc<SideConnections>) -> Self {
+        Self { settings, side, state: Mutex::default() }
     }
 
     /// Tries each URI once, and waits while the broker is unreachable.
@@ -44,16 +47,17 @@ impl ReadingPools {
         start: Start,
         declarations: &Declarations,
     ) -> Result<Box<dyn StreamReader>, InletError> {
-        let open = |link: Arc<BrokerConnection>, _| async move {
-            declarations.declare(route, &link, Usage::Reading).await?;
-            Ok((link.peer.clone(), stream::open(link, &self.settings.reporter, route, name, start).await?))
-        };
         let count = self.settings.broker.uris.current().uris.len();
         let first = self.state().by_stream.get(name).copied().unwrap_or(0);
         let remedy = format!("run rabbitmq-streams add_replica {name:?} NODE");
         let mut refusing = Vec::new();
         for index in (first..first + count).map(|index| index % count) {
-            match self.pool(index).open(route, open).await {
+            let pool = &self.pool(index);
+            let open = |link: Arc<BrokerConnection>| async move {
+                declarations.declare(route, &link, Usage::Reading).await?;
+                Ok((link.peer.clone(), self.open_on(link, &pool.routes, route, name, start).await?))
+            };
+            match pool.open(route, open).await {
                 (peer, Err(error)) if lacks_replica(&error.reason) => refusing.push(peer),
                 (_, opened) => {
                     self.state().by_stream.insert(name.to_owned(), index);
@@ -75,6 +79,35 @@ impl ReadingPools {
         let cause = "no node that the connector reaches has a running replica of the stream";
         let fault = Fault::new(FaultKind::Other, cause, format!("{remedy}, or add a node that has one to uris"));
         Err(reported::inlet(&self.settings.reporter, fault))
+    }
+
+    /// An isolated route first reads on a side connection.
+    async fn open_on(
+        &self,
+        link: Arc<BrokerConnection>,
+        routes: &RouteFailures,
+        route: &str,
+        name: &str,
+        start: Start,
+    ) -> Opened<Box<dyn StreamReader>> {
+        let reporter = &self.settings.reporter;
+        if routes.is_isolated(route)
+            && let Ok(side) = self.side.open(&link.peer, true).await
+        {
+            let tried = stream::open(Arc::clone(&side.link), reporter, route, name, Start::Last).await;
+            side.close().await;
+            if !matches!(tried, Ok(Ok(_))) {
+                return tried;
+            }
+            routes.end_isolation(route);
+        }
+        let opened = stream::open(link, reporter, route, name, start).await;
+        if let Ok(Err(InletError { reason })) | Err(OpenError::Other(reason)) = &opened
+            && (is_failed_request(reason) || lacks_replica(reason))
+        {
+            routes.isolate(route);
+        }
+        opened
     }
 
     /// Closes all connections permanently.

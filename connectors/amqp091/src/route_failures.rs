@@ -1,8 +1,14 @@
 use std::collections::HashMap;
+use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use connector_api::reconnect;
+use futures_util::FutureExt;
+use tokio::time::{Sleep, sleep};
+
+/// For this long after a request has made the broker close a connection, other queues may have the same trouble.
+const TROUBLE: Duration = Duration::from_mins(1);
 
 /// The channel failure history of each route.
 ///
@@ -11,8 +17,15 @@ use connector_api::reconnect;
 ///
 /// The history also identifies a message that makes the broker close the channel. Closing loses the confirms of all
 /// in-flight messages, so these are republished one at a time until the culprit is found.
+///
+/// A route is *isolated* after the broker has closed the connection over its request, or has not answered that. Until it
+/// works again, it makes its attempts on connections of its own.
 #[derive(Debug, Default)]
-pub(crate) struct RouteFailures(Mutex<HashMap<String, FailureRecord>>);
+pub(crate) struct RouteFailures {
+    records: Mutex<HashMap<String, FailureRecord>>,
+    /// Elapses after [`TROUBLE`].
+    trouble: Mutex<Option<Pin<Box<Sleep>>>>,
+}
 
 #[derive(Debug, Default)]
 struct FailureRecord {
@@ -22,6 +35,7 @@ struct FailureRecord {
     cautious: usize,
     /// The id of the last message that closed the channel while it was the only one in flight.
     suspect: Option<String>,
+    is_isolated: bool,
 }
 
 impl RouteFailures {
@@ -37,6 +51,32 @@ impl RouteFailures {
         if let Some(record) = self.records().get_mut(route) {
             record.failures = 0;
         }
+    }
+
+    pub(crate) fn isolate(&self, route: &str) {
+        self.records().entry(route.to_owned()).or_default().is_isolated = true;
+    }
+
+    pub(crate) fn end_isolation(&self, route: &str) {
+        if let Some(record) = self.records().get_mut(route) {
+            record.is_isolated = false;
+        }
+    }
+
+    pub(crate) fn is_isolated(&self, route: &str) -> bool {
+        self.records().get(route).is_some_and(|record| record.is_isolated)
+    }
+
+    /// Records that the broker has closed a connection over a request.
+    pub(crate) fn on_connection_closed(&self) {
+        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::pin(sleep(TROUBLE)));
+    }
+
+    /// Returns whether the broker has recently closed a connection over a request of any route.
+    pub(crate) fn has_trouble(&self) -> bool {
+        let mut trouble = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
+        trouble.take_if(|until| until.now_or_never().is_some());
+        trouble.is_some()
     }
 
     /// Clears the route's history when it starts, since its configuration may have changed.
@@ -73,7 +113,7 @@ impl RouteFailures {
     }
 
     fn records(&self) -> MutexGuard<'_, HashMap<String, FailureRecord>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -21,7 +21,6 @@ use connector_api::{MAX_DEPTH, MAX_VALUES};
 use futures_util::{AsyncRead, AsyncWrite};
 
 use crate::backlog::Backlog;
-use crate::large_properties;
 
 const FRAME_METHOD: u8 = 1;
 const FRAME_HEADER: u8 = 2;
@@ -101,13 +100,8 @@ impl<S> SanitizedStream<S> {
             if size > LARGEST_SCREENED {
                 return Err(unreadable("a frame of more than 16 MiB"));
             }
-            let whole = FRAME_START + size + FRAME_END;
-            let is_packed = kind == FRAME_HEADER && self.is_delivery && size > large_properties::LARGEST;
-            if is_packed && rest.len() < size + FRAME_END {
-                return Ok(());
-            }
             let Some(payload) = rest.get_mut(..size) else { return Ok(()) };
-            self.passing = whole;
+            self.passing = FRAME_START + size + FRAME_END;
             if kind == FRAME_HEADER {
                 let unclear = || unreadable("a malformed content header");
                 screen_content_header(payload).ok_or_else(unclear)?;
@@ -116,12 +110,6 @@ impl<S> SanitizedStream<S> {
                     let body = payload.get(4..).and_then(<[u8]>::first_chunk).ok_or_else(unclear)?;
                     let bytes = u64::from_be_bytes(*body).saturating_add(size as u64);
                     self.backlog.add(u16::from_be_bytes([first, second]), bytes);
-                }
-                if is_packed {
-                    let frames = large_properties::pack([first, second], payload).ok_or_else(unclear)?;
-                    self.passing = frames.len();
-                    self.filled = self.filled - whole + frames.len();
-                    drop(self.buffer.splice(self.cleared..self.cleared + whole, frames));
                 }
             } else if let Some((&mut BASIC_DELIVER, arguments)) = payload.split_first_chunk_mut() {
                 screen_deliver(arguments).ok_or_else(|| unreadable("a malformed basic.deliver frame"))?;
@@ -164,6 +152,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for SanitizedStream<S> {
                 return Poll::Ready(Ok(0));
             }
             this.filled += read;
+            this.backlog.on_read(read);
             this.clear()?;
         }
         let clear = this.buffer.get(this.taken..this.cleared).unwrap_or_default();

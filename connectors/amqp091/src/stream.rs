@@ -11,18 +11,18 @@ use bytes::Bytes;
 use connector_api::{Fault, FaultKind, IncomingMessage, InletError, Reporter, StreamReader, Value};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
+use lapin::Consumer;
 use lapin::message::Delivery;
-use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions};
+use lapin::options::BasicAckOptions;
 use lapin::types::{AMQPValue, FieldTable, ShortString};
-use lapin::{Channel, Consumer};
 use tokio::time::{Sleep, sleep};
 
-use crate::channels::ChannelPermit;
+use crate::broker_channel::BrokerChannel;
 use crate::connection::{BrokerConnection, loss};
 use crate::decode::incoming;
 use crate::error::{CONNECTION_LOST, OpenError, absence, closed_channel, describe, fault_of, lacks_replica};
-use crate::inlet::consumer_tag;
 use crate::reported;
+use crate::subscribing::consumer_tag;
 
 /// A stream removes nothing on an acknowledgment. It only sends more entries.
 const PREFETCH: u16 = 256;
@@ -35,7 +35,7 @@ const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 const OFFSET: &str = "x-stream-offset";
 
 /// The inner error is the broker's refusal; after the outer one, the caller may retry.
-type Opened<T> = Result<Result<T, InletError>, OpenError>;
+pub(crate) type Opened<T> = Result<Result<T, InletError>, OpenError>;
 
 /// Where a subscription begins.
 #[derive(Clone, Copy, Debug)]
@@ -80,13 +80,12 @@ struct Stream {
 
 struct Subscription {
     consumer: Consumer,
-    channel: Channel,
+    channel: BrokerChannel,
     /// The offset of an entry that was read before, and that must come first.
     repeated: Option<i64>,
     unacknowledged: Option<u64>,
     /// Elapses [`MAX_SILENCE`] after the reader has begun to wait, however often its caller cancels that.
     silence: Option<Pin<Box<Sleep>>>,
-    _permit: ChannelPermit,
 }
 
 struct Reader {
@@ -104,10 +103,6 @@ impl Stream {
         reported::inlet(&self.reporter, fault)
     }
 
-    fn unopened(&self, error: &OpenError) -> InletError {
-        self.error(Fault::plain(FaultKind::Connection, error.to_string()))
-    }
-
     /// Closes `former` first, because the broker may limit channels. It runs in a task, because lapin's `basic_consume`
     /// is not cancel safe.
     fn subscribe(&self, start: Start, former: Option<Subscription>) -> BoxFuture<'static, Opened<Subscription>> {
@@ -115,7 +110,7 @@ impl Stream {
         let subscribing = async move {
             let Some(former) = former else { return stream.consume(start).await };
             // An error means that it is closed already.
-            let _ = former.channel.close(200, "OK".into()).await;
+            let _ = former.channel.close().await;
             drop(former);
             for _ in 0..RENEWAL_RETRIES {
                 match stream.consume(start).await? {
@@ -127,6 +122,7 @@ impl Stream {
         };
         let task = tokio::spawn(async move {
             tokio::select! {
+                biased;
                 opened = subscribing => opened,
                 _ = loss(&mut lost) => Err(OpenError::Other(CONNECTION_LOST.to_owned())),
             }
@@ -135,8 +131,8 @@ impl Stream {
     }
 
     async fn consume(&self, start: Start) -> Opened<Subscription> {
-        let (channel, permit) = self.link.channel().await?;
-        channel.basic_qos(PREFETCH, BasicQosOptions::default()).await?;
+        let channel = self.link.channel().await?;
+        channel.qos(PREFETCH).await?;
         // Other kinds of queue refuse this argument.
         let mut arguments = FieldTable::default();
         let (offset, repeated) = match start {
@@ -145,18 +141,8 @@ impl Stream {
             Start::At(offset) => (AMQPValue::LongLongInt(offset), Some(offset)),
         };
         arguments.insert(OFFSET.into(), offset);
-        match channel
-            .basic_consume(self.name.clone(), self.tag.clone(), BasicConsumeOptions::default(), arguments)
-            .await
-        {
-            Ok(consumer) => Ok(Ok(Subscription {
-                consumer,
-                channel,
-                repeated,
-                unacknowledged: None,
-                silence: None,
-                _permit: permit,
-            })),
+        match channel.consume(&self.name, self.tag.clone(), arguments).await {
+            Ok(consumer) => Ok(Ok(Subscription { consumer, channel, repeated, unacknowledged: None, silence: None })),
             Err(error) if error.is_amqp_soft_error() || lacks_replica(&describe(&error)) => {
                 let reason = describe(&error);
                 let fault = match absence(&error) {
@@ -182,7 +168,7 @@ impl Subscription {
         // The broker's `consumer_timeout` applies to a stream too, so no entry stays open while the reader waits.
         if let Some(tag) = self.unacknowledged.take_if(|tag| ready.is_none() || *tag % ACK_INTERVAL == 0) {
             // The first poll hands the frame to lapin. A failure also ends the consumer.
-            drop(self.channel.basic_ack(tag, BasicAckOptions { multiple: true }).now_or_never());
+            drop(self.channel.raw.basic_ack(tag, BasicAckOptions { multiple: true }).now_or_never());
         }
         let item = if let Some(item) = ready {
             item
@@ -207,7 +193,7 @@ impl StreamReader for Reader {
                 if let Some(renewal) = &mut self.renewal {
                     let renewed = renewal.await;
                     self.renewal = None;
-                    self.subscription = Some(renewed.map_err(|error| self.stream.unopened(&error))??);
+                    self.subscription = Some(renewed.map_err(|error| self.stream.error(error.into_fault()))??);
                 }
                 let subscription = self.subscription.as_mut().ok_or_else(|| self.stream.error(closed_channel()))?;
                 let delivery = tokio::select! {
@@ -244,7 +230,7 @@ impl StreamReader for Reader {
             let mut entries = Vec::new();
             let Some(end) = self.oldest.filter(|oldest| *oldest > 0) else { return Ok(entries) };
             let subscribed = self.stream.subscribe(Start::At((end - i64::from(PREFETCH)).max(0)), None).await;
-            let mut subscription = subscribed.map_err(|error| self.stream.unopened(&error))??;
+            let mut subscription = subscribed.map_err(|error| self.stream.error(error.into_fault()))??;
             loop {
                 let delivery = delivered(subscription.consumer.next().await);
                 let entry = incoming(delivery.map_err(|fault| self.stream.error(fault))?);

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use connector_api::Status;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -15,10 +15,6 @@ use crate::connection::BrokerConnection;
 use crate::pool_status::PoolStatus;
 use crate::settings::{ConnectionPurpose, Settings};
 use crate::supervisor::{CLOSE_LIMIT, SharedStatus, Supervisor};
-
-/// The number of outlets beyond which another connection is preferred. For each frame that it sends, lapin 4.12 checks
-/// every channel of the connection.
-const PREFERRED_OUTLETS: usize = 128;
 
 /// The lifecycle state of a supervised connection.
 enum Lifecycle {
@@ -33,7 +29,6 @@ pub(crate) struct SupervisedConnection {
     settings: Arc<Settings>,
     board: Arc<SharedStatus>,
     course: Mutex<Lifecycle>,
-    outlets: Arc<Semaphore>,
 }
 
 impl SupervisedConnection {
@@ -51,13 +46,7 @@ impl SupervisedConnection {
             number,
             pool: Arc::clone(pool),
         };
-        Self {
-            purpose,
-            settings: Arc::clone(settings),
-            board: Arc::new(board),
-            course: Mutex::new(Lifecycle::New),
-            outlets: Arc::new(Semaphore::new(PREFERRED_OUTLETS)),
-        }
+        Self { purpose, settings: Arc::clone(settings), board: Arc::new(board), course: Mutex::new(Lifecycle::New) }
     }
 
     /// Starts the supervisor, unless it has already been started.
@@ -69,11 +58,6 @@ impl SupervisedConnection {
             let (settings, board) = (Arc::clone(&self.settings), Arc::clone(&self.board));
             tokio::spawn(Supervisor { purpose: self.purpose, settings, board, stop }.run());
         }
-    }
-
-    /// Counts an outlet while the permit is held. Returns `None` if the connection has its preferred number.
-    pub(crate) fn outlet_permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.outlets).try_acquire_owned().ok()
     }
 
     /// Returns whether the connection is up and has no channel. One that has learned a channel limit is still needed.

@@ -138,6 +138,7 @@ impl Supervisor {
         let mut is_steady = false;
         let mut renewal = Box::pin(token_renewal::keep_current(link, &self.settings));
         *failures = failures.saturating_add(1);
+        let as_failed = *failures;
         loop {
             tokio::select! {
                 () = self.stop.cancelled() => return ConnectionEnd::Stop,
@@ -148,6 +149,11 @@ impl Supervisor {
                     Some(Event::Error(error)) if !connection.status().connected() => return ConnectionEnd::Lost(fault_of(&error)),
                     _ => {}
                 },
+                () = link.unresponsive.cancelled() => {
+                    // However long it has lasted, the next connection begins with another node.
+                    *failures = as_failed.max(2);
+                    return ConnectionEnd::Lost(Fault::plain(FaultKind::Connection, "the broker opens no channel"));
+                }
                 why = &mut renewal => return ConnectionEnd::Lost(why),
                 _ = state_poll.tick() => {}
                 _ = backlog_tick.tick(), if self.purpose == ConnectionPurpose::Consuming => link.backlog().tick(),

@@ -1,12 +1,15 @@
 //! Creates the exchanges, queues and bindings that are missing. An exchange or queue that exists is used as it is, so its
 //! type and arguments do not matter, and neither does the permission to configure it.
 
+use std::collections::HashMap;
+use std::sync::{Arc, PoisonError, Weak};
+
 use connector_api::{BrokerEntity, Fault, FaultKind, QueueDeclaration};
 use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions};
 use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{Channel, Connection, ErrorKind, ExchangeKind};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::entity_checks::refuses_access;
 use crate::error::{describe, fault_of};
@@ -41,18 +44,33 @@ impl From<DeclareError> for Fault {
     }
 }
 
+/// Lets routes that share a queue create it once, while other queues do not wait for it.
+#[derive(Default)]
+pub(crate) struct CreationLocks(std::sync::Mutex<HashMap<String, Weak<Mutex<()>>>>);
+
+impl CreationLocks {
+    fn lock(&self, queue: &QueueDeclaration) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
+        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        // The queue for dead letters is created with it, and may be shared.
+        let entry = locks.entry(queue.dead_letters.as_ref().unwrap_or(&queue.name).clone()).or_default();
+        let lock = entry.upgrade().unwrap_or_default();
+        *entry = Arc::downgrade(&lock);
+        lock.lock_owned()
+    }
+}
+
 /// Declares one route's topology, on a connection that carries no messages.
 pub(crate) struct Declarer<'a> {
     connection: &'a Connection,
     route: &'a str,
-    /// Held while a queue is created, so that routes which share one create it once.
-    creating: &'a Mutex<()>,
+    creating: &'a CreationLocks,
     /// `None` after an error, because the broker closes the channel.
     channel: Option<Channel>,
 }
 
 impl<'a> Declarer<'a> {
-    pub(crate) const fn new(connection: &'a Connection, route: &'a str, creating: &'a Mutex<()>) -> Self {
+    pub(crate) const fn new(connection: &'a Connection, route: &'a str, creating: &'a CreationLocks) -> Self {
         Self { connection, route, creating, channel: None }
     }
 
@@ -64,7 +82,7 @@ impl<'a> Declarer<'a> {
     pub(crate) async fn declare(&mut self, queue: &QueueDeclaration) -> Result<Option<DeclareError>, DeclareError> {
         let (place, creating) = (BrokerEntity::Queue(queue.name.clone()), self.creating);
         let is_missing = self.is_missing(&place).await?;
-        let turn = if is_missing { Some(creating.lock().await) } else { None };
+        let turn = if is_missing { Some(creating.lock(queue).await) } else { None };
         // Another route may have created it meanwhile.
         if is_missing && self.is_missing(&place).await? {
             if let Some(dead_letters) = &queue.dead_letters {

@@ -140,6 +140,8 @@ impl SharedCredentials {
     }
 
     /// `report` gets the number of each failed attempt, its fault, and whether that differs from the node's last one.
+    ///
+    /// From the second connection in a row that has not lasted, `failures` also selects another node to begin with.
     pub(crate) async fn try_in_turn<C, F: Future<Output = Result<C, Fault>>>(
         &self,
         failures: &mut u32,
@@ -147,33 +149,58 @@ impl SharedCredentials {
         mut report: impl FnMut(u32, Fault, bool),
     ) -> C {
         let (mut reported, mut number) = (Vec::new(), 0_u32);
+        let first = failures.saturating_sub(1) as usize;
         loop {
             if *failures > 0 {
                 sleep(reconnect::delay(*failures)).await;
             }
             let mut reload_error = if number > 0 { self.reload().await.err() } else { None };
             let credentials = self.current();
-            reported.resize(credentials.uris.len(), None);
-            for (index, (uri, reported)) in credentials.uris.iter().zip(&mut reported).enumerate() {
-                if index > 0 {
-                    reload_error = self.reload().await.err();
-                    // Don't try an outdated password on the remaining nodes.
-                    if self.current() != credentials {
-                        break;
+            let mut uris = credentials.uris.clone();
+            uris.rotate_left(first.checked_rem(credentials.uris.len()).unwrap_or(0));
+            reported.resize(uris.len(), None);
+            let mut attempts = Vec::new();
+            for (index, uri) in uris.iter().enumerate() {
+                let (mut reload_error, credentials, open) = (reload_error.take(), &credentials, &open);
+                attempts.push(async move {
+                    if index > 0 {
+                        reload_error = self.reload().await.err();
+                        // Don't try an outdated password on the remaining nodes.
+                        if self.current() != *credentials {
+                            return Err(None);
+                        }
                     }
-                }
-                let fault = match (open(uri.clone(), Arc::clone(&credentials)).await, &reload_error) {
-                    (Ok(connection), _) => return connection,
-                    (Err(fault), Some(error)) => error.added_to(fault),
-                    (Err(fault), None) => fault,
-                };
+                    open(uri.clone(), Arc::clone(credentials)).await.map_err(|fault| match reload_error {
+                        Some(error) => Some(error.added_to(fault)),
+                        None => Some(fault),
+                    })
+                });
+            }
+            let mut note = |index: usize, fault: Fault| {
                 number = number.saturating_add(1);
-                let is_news = reported.replace(fault.clone()).as_ref() != Some(&fault);
+                let last = reported.get_mut(index).and_then(|last| last.replace(fault.clone()));
+                let is_news = last.as_ref() != Some(&fault);
                 report(number, fault, is_news);
+            };
+            let mut ended = Vec::new();
+            let on_failure = |index, fault: Option<Fault>| {
+                ended.push(index);
+                fault.into_iter().for_each(|fault| note(index, fault));
+            };
+            if let Some((connected, connection)) = reconnect::first_to_connect(attempts, on_failure).await {
+                for (index, uri) in uris.iter().enumerate().take(connected).filter(|it| !ended.contains(&it.0)) {
+                    note(index, too_slow(uri));
+                }
+                return connection;
             }
             *failures = failures.saturating_add(1);
         }
     }
+}
+
+fn too_slow(uri: &BrokerUri) -> Fault {
+    let cause = format!("{} has not answered within {} s", uri.endpoint(), reconnect::HEAD_START.as_secs());
+    Fault::new(FaultKind::Connection, cause, "check that server and the network; the bridge uses another server")
 }
 
 impl CredentialReloader {
@@ -237,6 +264,29 @@ mod tests {
         let open = |uri: BrokerUri, _| ready(if uri.host() == "b" { Ok(()) } else { Err("refused") });
         shared.connect(&mut 0, open, drop).await;
         assert_eq!(began.elapsed(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    #[allow(clippy::disallowed_methods, reason = "the clock of this test is virtual")]
+    async fn a_silent_node_costs_its_head_start_and_is_reported() {
+        let (shared, began) = (SharedCredentials::new(cluster("new")), tokio::time::Instant::now());
+        let open = |uri: BrokerUri, _| async move {
+            sleep(Duration::from_secs(if uri.host() == "a" { 10 } else { 0 })).await;
+            if uri.host() == "a" { Err("silent") } else { Ok(()) }
+        };
+        let mut reasons = Vec::new();
+        shared.connect(&mut 0, open, |attempt| reasons.push(attempt.reason)).await;
+        assert_eq!(began.elapsed(), reconnect::HEAD_START);
+        assert!(matches!(&reasons[..], [reason] if reason.starts_with("a:5672 has not answered")), "{reasons:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_whose_connections_do_not_last_is_passed_over() {
+        let shared = SharedCredentials::new(cluster("new"));
+        let open = |uri: BrokerUri, _| ready(Ok::<_, &str>(uri.host().to_owned()));
+        for (mut failures, expected) in [(0, "a"), (1, "a"), (2, "b"), (3, "a")] {
+            assert_eq!(shared.connect(&mut failures, open, drop).await, expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]

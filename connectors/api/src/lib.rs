@@ -166,7 +166,7 @@ pub trait Connector: Send + Sync + fmt::Debug {
 
     /// Connects like [`probe`](Self::probe) and checks that the exchanges and queues exist, without declaring them.
     /// Returns a description of each missing or unusable one, in order. The [fault](Self::fault) behind that of a missing
-    /// one may have the entity as its subject. Fails like `probe`.
+    /// one may have the entity as its subject. Fails like `probe`, and if the broker answers for none of them.
     fn missing<'a>(
         &'a self,
         wanted: &'a [BrokerEntity],
@@ -350,7 +350,7 @@ pub trait Inlet: Send {
     }
 
     /// Closes the inlet like dropping it, and resolves when its prefetched and requeued messages are back at the front
-    /// of the queue. Waits indefinitely for a broker that does not answer.
+    /// of the queue, or when the broker has not answered in time.
     ///
     /// While deliveries are unsettled, the connector may have to keep those messages to preserve their order. It then
     /// resolves at once, and the connector's next inlet for the queue still receives them first. So settle or drop all

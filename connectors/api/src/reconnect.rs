@@ -3,6 +3,8 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use mqbridge_backoff::Exponential;
 use tokio::time::sleep;
 
@@ -18,6 +20,31 @@ pub fn delay(failures: u32) -> Duration {
     // Each `RandomState` has different keys, so the hash is random.
     let random = RandomState::new().hash_one(failures) as u32;
     Exponential::BROKER.jittered(failures, f64::from(random) / f64::from(u32::MAX))
+}
+
+/// How long a server may take before the next one is tried beside it.
+pub const HEAD_START: Duration = Duration::from_secs(2);
+
+/// Starts the attempts in order, each when another has failed or after a [`HEAD_START`], so that a silent server does not
+/// hold up the rest. Returns the first connection with its index, and cancels the other attempts.
+pub async fn first_to_connect<C, E>(
+    attempts: Vec<impl Future<Output = Result<C, E>>>,
+    mut on_failure: impl FnMut(usize, E),
+) -> Option<(usize, C)> {
+    let (mut waiting, mut running) = (attempts.into_iter().enumerate(), FuturesUnordered::new());
+    loop {
+        if let Some((index, attempt)) = waiting.next() {
+            running.push(attempt.map(move |outcome| (index, outcome)));
+        }
+        tokio::select! {
+            biased;
+            ended = running.next() => match ended? {
+                (index, Ok(connection)) => return Some((index, connection)),
+                (index, Err(error)) => on_failure(index, error),
+            },
+            () = sleep(HEAD_START), if waiting.len() > 0 => {}
+        }
+    }
 }
 
 /// A failed connection attempt.

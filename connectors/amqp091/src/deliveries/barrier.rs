@@ -7,12 +7,10 @@
 use std::time::Duration;
 
 use lapin::Consumer;
-use lapin::options::{BasicConsumeOptions, BasicQosOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use tokio::time::{sleep, timeout};
 
 use super::ChannelDeliveries;
-use crate::passive::inspect;
 
 /// RabbitMQ's default for `quorum_commands_soft_limit`.
 pub(crate) const SOFT_LIMIT: u64 = 32;
@@ -47,27 +45,26 @@ pub(crate) async fn wait_for_replacements(deliveries: &ChannelDeliveries) {
 }
 
 pub(super) async fn is_empty(deliveries: &ChannelDeliveries) -> lapin::Result<bool> {
-    let queue = inspect(&deliveries.channel, &deliveries.source.queue).await?;
+    let counts = deliveries.counts().await?;
     // A quorum queue that is too busy to answer reports no messages and no consumers.
-    Ok(queue.message_count() == 0 && queue.consumer_count() > 0)
+    Ok(counts.ready == 0 && counts.consumers > 0)
 }
 
 async fn observe(deliveries: &ChannelDeliveries, probe: &mut Option<Consumer>) -> lapin::Result<()> {
     let ChannelDeliveries { channel, source, .. } = deliveries;
     let mut was_empty = false;
     // While the queue has messages, it sends one for each settlement that it has applied.
-    while channel.status().connected() && !deliveries.is_refilled() {
+    while channel.is_open() && !deliveries.is_refilled() {
         let is_empty = source.may_inspect && is_empty(deliveries).await?;
         if is_empty && was_empty {
             // Adding a consumer goes through the queue's log, behind the pending commands. Its priority leaves new messages
             // to the inlet's consumer.
             let mut arguments = FieldTable::default();
             arguments.insert("x-priority".into(), AMQPValue::LongInt(-1));
-            channel.basic_qos(1, BasicQosOptions::default()).await?;
-            let options = BasicConsumeOptions::default();
-            *probe = Some(channel.basic_consume(source.queue.clone(), PROBE_TAG.into(), options, arguments).await?);
+            channel.qos(1).await?;
+            *probe = Some(channel.consume(&source.queue, PROBE_TAG.into(), arguments).await?);
             // `consume-ok` is sent before the queue has answered.
-            return inspect(channel, &source.queue).await.map(drop);
+            return deliveries.counts().await.map(drop);
         }
         was_empty = is_empty;
         sleep(POLL).await;

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use lapin::options::BasicQosOptions;
 use tokio::time::sleep;
 
 use super::{ChannelDeliveries, barrier};
@@ -36,5 +35,5 @@ async fn ask_behind_deliveries(deliveries: &ChannelDeliveries) -> lapin::Result<
     if deliveries.source.may_inspect {
         return barrier::is_empty(deliveries).await;
     }
-    deliveries.channel.basic_qos(deliveries.source.prefetch, BasicQosOptions::default()).await.map(|()| true)
+    deliveries.round_trip().await.map(|()| true)
 }

@@ -1,0 +1,63 @@
+//! The queries of `check --online`, on connections of their own.
+
+use std::time::Duration;
+
+use connector_api::{BrokerEntity, reconnect};
+use futures_util::future::BoxFuture;
+use tokio::time::timeout;
+
+use crate::connection::BrokerConnection;
+use crate::error::{ConnectError, OpenError};
+use crate::settings::{ConnectionPurpose, PROBE_CLOSE_LIMIT, Settings};
+
+/// After this many queries without an answer, the rest are not made.
+const MAX_FAILURES: usize = 8;
+
+/// What is wrong with one exchange or queue, if anything.
+type Finding<'a> = BoxFuture<'a, Result<Option<String>, OpenError>>;
+
+/// Connects to the first URI that accepts the login.
+pub(crate) async fn connect(settings: &Settings, limit: Duration) -> Result<BrokerConnection, String> {
+    let credentials = settings.broker.uris.current();
+    let open = |uri| BrokerConnection::open(uri, settings, ConnectionPurpose::Probing, limit);
+    let attempts = credentials.uris.iter().map(open).collect();
+    let mut reasons = Vec::new();
+    let report = |_, error: ConnectError| reasons.push(settings.reporter.report(error.into()));
+    let connected = reconnect::first_to_connect(attempts, report).await;
+    connected.map(|(_, link)| link).ok_or_else(|| reasons.join("; "))
+}
+
+/// Makes one query for each exchange or queue, and returns their findings. One that gets no answer, or makes the broker
+/// close the connection, is a finding too. Fails if the broker answers none.
+pub(crate) async fn each(
+    settings: &Settings,
+    places: &[BrokerEntity],
+    limit: Duration,
+    query: impl for<'a> Fn(&'a BrokerConnection, &'a Settings, &'a BrokerEntity) -> Finding<'a>,
+) -> Result<Vec<String>, String> {
+    let limit = limit / 2;
+    let mut link = connect(settings, limit).await?;
+    let (mut findings, mut failures, mut has_answer) = (Vec::new(), 0, false);
+    for (index, place) in places.iter().enumerate() {
+        let reason = match timeout(limit, query(&link, settings, place)).await {
+            Ok(Ok(finding)) => {
+                findings.extend(finding);
+                has_answer = true;
+                continue;
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no answer within {} s", limit.as_secs_f32()),
+        };
+        findings.push(format!("{}: cannot check {place}: {reason}", link.peer));
+        failures += 1;
+        let left = places.len() - index - 1;
+        if left == 0 || failures == MAX_FAILURES {
+            findings.extend((left > 0).then(|| format!("{left} more exchanges and queues were not checked")));
+            break;
+        }
+        link.close(PROBE_CLOSE_LIMIT).await;
+        link = connect(settings, limit).await?;
+    }
+    link.close(PROBE_CLOSE_LIMIT).await;
+    if has_answer || findings.is_empty() { Ok(findings) } else { Err(findings.join("; ")) }
+}
