@@ -92,12 +92,22 @@ impl Cbs {
         let mut outdated = BTreeSet::new();
         for claim in self.claims.values_mut() {
             claim.is_current &= !has_changed;
-            if !claim.is_current && claim.waiting.is_none() && (has_changed || claim.request.is_none()) {
-                outdated.insert(claim.node.clone());
+            let is_unanswered = !has_changed && claim.request.is_some();
+            // The answer cannot arrive while this side's session window is closed.
+            if claim.is_current || claim.waiting.is_some() || (is_unanswered && session.incoming_window == 0) {
+                continue;
             }
+            if is_unanswered {
+                self.token.report_failure(&BrokerError::new(format!("the broker does not answer at {NODE}")));
+            }
+            outdated.insert(claim.node.clone());
         }
+        if outdated.is_empty() {
+            return Ok(());
+        }
+        // The time until the retry is the limit for the answers.
+        self.token.retry_soon();
         if self.links.as_ref().is_some_and(RequestLinks::has_unsent) {
-            self.token.retry_soon();
             return Ok(());
         }
         for node in outdated {

@@ -198,11 +198,15 @@ impl Connection {
     }
 }
 
+/// Limits the time for requests on an open connection, where silence usually comes from one queue.
 pub(crate) async fn within<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, BrokerError>>,
 ) -> Result<T, BrokerError> {
-    timeout(limit, work).await.unwrap_or_else(|_| Err(silence(limit, None)))
+    timeout(limit, work).await.unwrap_or_else(|_| {
+        let remedy = "check the state of the queue, and whether the broker is overloaded";
+        Err(silence(limit, Some(remedy)).fault.of_kind(FaultKind::Other).into())
+    })
 }
 
 fn silence(limit: Duration, remedy: Option<&str>) -> BrokerError {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 
-use connector_api::{BrokerUri, Credentials, Fault, Reporter, SharedCredentials, Status, reconnect};
+use connector_api::{BrokerUri, Credentials, Fault, FaultKind, Reporter, SharedCredentials, Status, reconnect};
 use tokio::sync::watch;
 use tokio::task;
 use tokio::time::{Duration, sleep, timeout};
@@ -19,13 +19,6 @@ use crate::{Options, Settings};
 const REMOVED: &str = "the broker was removed from the configured URIs";
 /// A connection that the broker closes sooner than this was not closed for being idle.
 const LEAST_IDLE: Duration = Duration::from_secs(1);
-
-/// The reason why the broker's flow control is blocking an outlet.
-#[derive(Clone, PartialEq, Eq)]
-pub(crate) struct FlowControlReason {
-    pub(crate) fault: Fault,
-    pub(crate) concerns_all: bool,
-}
 
 pub(crate) struct Direction {
     /// The settings with the initial URIs and password; `credentials` has the current ones.
@@ -51,7 +44,10 @@ struct DirectionState {
     failures: HashMap<String, (u32, String)>,
     /// By route; see [`Connector::restrict_addresses`](connector_api::Connector::restrict_addresses).
     address_limits: HashMap<String, AddressLimit>,
-    outlets: BTreeMap<task::Id, (String, Option<FlowControlReason>)>,
+    /// The route of each outlet, and why the broker's flow control is blocking it.
+    outlets: BTreeMap<task::Id, (String, Option<Fault>)>,
+    /// Whether the monitoring connection has no session window. It sends nothing, so no single queue can be the cause.
+    is_window_closed: bool,
 }
 
 impl Direction {
@@ -84,10 +80,23 @@ impl Direction {
         self.status.subscribe()
     }
 
-    /// Opens a connection for a route.
+    /// Opens a connection for a route, to the broker that was last connected or else to another. A broker can keep the
+    /// monitoring connection and accept no new ones.
     pub(crate) async fn connect(&self, route: &str) -> Result<Connection, BrokerError> {
-        let uri = self.state().uri.clone().ok_or_else(|| BrokerError::new("no broker has been reached yet"))?;
-        self.open_another(&uri, route).await
+        let last = self.state().uri.clone().ok_or_else(|| BrokerError::new("no broker has been reached yet"))?;
+        let error = match self.open_another(&last, route).await {
+            // A refused login is not repeated elsewhere, because brokers may lock the account.
+            Err(error) if error.fault.kind() != FaultKind::Login => error,
+            outcome => return outcome,
+        };
+        let credentials = self.credentials.current();
+        for uri in credentials.uris.iter().filter(|uri| credentials.uri_for(&last) != Some(uri)) {
+            if let Ok(connection) = self.open_another(uri, route).await {
+                self.state().uri = Some(uri.clone());
+                return Ok(connection);
+            }
+        }
+        Err(error)
     }
 
     /// Opens an additional connection to a broker. The password may have been rotated since the first one, so a failure
@@ -143,11 +152,11 @@ impl Direction {
     pub(crate) fn held_up(&self, route: &str) -> Option<String> {
         let state = self.state();
         let hold = state.outlets.values().filter(|(name, _)| name == route).find_map(|(_, hold)| hold.clone())?;
-        Some(self.reporter.report(hold.fault))
+        Some(self.reporter.report(hold))
     }
 
     /// Records whether the calling task's outlet is blocked.
-    pub(crate) fn note_outlet(&self, route: &str, hold: Option<FlowControlReason>) {
+    pub(crate) fn note_outlet(&self, route: &str, hold: Option<Fault>) {
         self.state().outlets.insert(task::id(), (route.to_owned(), hold));
         self.show_holds();
     }
@@ -159,13 +168,12 @@ impl Direction {
 
     fn show_holds(&self) {
         let state = self.state();
-        let all_wait = state.outlets.values().all(|(_, hold)| hold.is_some());
-        let hold =
-            state.outlets.values().filter_map(|(_, hold)| hold.as_ref()).find(|hold| all_wait || hold.concerns_all);
+        let concerns_all = state.is_window_closed || state.outlets.values().all(|(_, hold)| hold.is_some());
+        let hold = state.outlets.values().find_map(|(_, hold)| hold.as_ref()).filter(|_| concerns_all);
         self.status.send_if_modified(|status| {
             *status = match (&*status, hold) {
                 (Status::Up { peer }, Some(hold)) => {
-                    let reason = self.reporter.report(hold.fault.clone());
+                    let reason = self.reporter.report(hold.clone());
                     self.reporter.blocked(self.purpose, peer, &reason);
                     Status::Blocked { peer: peer.clone(), reason }
                 }
@@ -214,7 +222,6 @@ impl Direction {
             self.state().uri = Some(uri.clone());
             self.reporter.up(purpose, &peer, Some(opened.dialect.kind.name()));
             self.show(Status::Up { peer: peer.clone() });
-            self.show_holds();
             let mut watching = Box::pin(async {
                 tokio::select! {
                     fault = self.watch(slot.insert(opened), &uri) => fault,
@@ -241,10 +248,10 @@ impl Direction {
     /// and one without a token sooner. That is not an outage, so the connection is reopened silently.
     async fn watch(&self, connection: &mut Connection, uri: &BrokerUri) -> BrokerError {
         loop {
-            if let Ok(fault) = timeout(LEAST_IDLE, end_of(connection)).await {
+            if let Ok(fault) = timeout(LEAST_IDLE, self.end_of(connection)).await {
                 return fault;
             }
-            let fault = end_of(connection).await;
+            let fault = self.end_of(connection).await;
             if fault.condition != FORCED && !connection.uses_tokens() {
                 return fault;
             }
@@ -253,15 +260,17 @@ impl Direction {
         }
     }
 
+    async fn end_of(&self, connection: &mut Connection) -> BrokerError {
+        loop {
+            self.state().is_window_closed = connection.session.window == 0;
+            self.show_holds();
+            if let Err(fault) = connection.next().await {
+                return fault;
+            }
+        }
+    }
+
     fn state(&self) -> MutexGuard<'_, DirectionState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-async fn end_of(connection: &mut Connection) -> BrokerError {
-    loop {
-        if let Err(fault) = connection.next().await {
-            return fault;
-        }
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use connector_api::{Delivery, Disposition, IncomingMessage, Inlet, InletError, InletOptions, Receipt, reconnect};
@@ -213,19 +214,20 @@ impl InletTask {
         inbox::close(self.inbox).await;
     }
 
-    async fn attach(&self) -> Result<Receiver, BrokerError> {
+    /// `limit` does not cover connecting, which has its own limit for each broker.
+    async fn attach(&self, limit: Duration) -> Result<Receiver, BrokerError> {
         let InletOptions { route, address, .. } = &self.options;
         let mut connection = self.direction.connect(route).await?;
         if connection.dialect.has_streams {
-            node_checks::refuse_stream(connection, address).await?;
+            within(limit, Box::pin(node_checks::refuse_stream(connection, address))).await?;
             connection = self.direction.connect(route).await?;
         }
-        Receiver::attach(connection, &self.options, &self.direction).await
+        within(limit, Box::pin(Receiver::attach(connection, &self.options, &self.direction))).await
     }
 
     async fn work(&mut self, slot: &mut Option<Receiver>) -> Result<(), BrokerError> {
         let limit = self.direction.settings.broker.confirm_timeout;
-        let receiver = slot.insert(within(limit, Box::pin(self.attach())).await?);
+        let receiver = slot.insert(Box::pin(self.attach(limit)).await?);
         self.shared.dialect.get_or_init(|| receiver.connection.dialect);
         let mut steady = Box::pin(sleep(reconnect::STEADY).fuse());
         loop {

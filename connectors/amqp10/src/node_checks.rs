@@ -4,7 +4,7 @@ mod streams;
 
 use std::time::Duration;
 
-use connector_api::{Address, BrokerUri, Reporter};
+use connector_api::{Address, BrokerUri, FaultKind, Reporter};
 use tokio::time::timeout;
 
 pub(crate) use self::streams::refuse_stream;
@@ -29,8 +29,8 @@ pub(crate) enum NodeCheck<'a> {
     Lookup,
 }
 
-/// Runs the checks and returns a description of each that fails. Each uses its own connection, since a refusal may end
-/// the session.
+/// Runs the checks and returns a description of each that fails. Each has its own connection and time limit, since a
+/// queue may end the session or not answer. Fails only if no broker can be reached.
 pub(crate) async fn ask(
     settings: &Settings,
     options: &Options,
@@ -38,52 +38,62 @@ pub(crate) async fn ask(
     questions: Vec<NodeCheck<'_>>,
     limit: Duration,
 ) -> Result<Vec<String>, BrokerError> {
-    let uri = find_broker(settings, options, reporter, limit).await?;
-    let mut sentences = Vec::new();
+    let (mut uris, mut sentences) = (settings.broker.uris.clone(), Vec::new());
+    if questions.is_empty() {
+        connect(&mut uris, settings, options, reporter, limit).await?.close().await;
+    }
     for question in questions {
-        let asking = async { answer(Connection::open(uri, settings, options, PURPOSE).await?, question).await };
-        sentences.extend(within(limit, Box::pin(asking)).await?);
+        let connection = connect(&mut uris, settings, options, reporter, limit).await?;
+        sentences.extend(Box::pin(answer(connection, question, reporter, limit)).await);
     }
     Ok(sentences)
 }
 
-async fn find_broker<'a>(
-    settings: &'a Settings,
+/// Connects to the first broker that answers, and moves it to the front of `uris`.
+async fn connect(
+    uris: &mut [BrokerUri],
+    settings: &Settings,
     options: &Options,
     reporter: &Reporter,
     limit: Duration,
-) -> Result<&'a BrokerUri, BrokerError> {
-    let (share, mut reasons) = (limit / settings.broker.uris.len() as u32, Vec::new());
-    for uri in &settings.broker.uris {
-        match timeout(share, Connection::open(uri, settings, options, PURPOSE)).await {
-            Ok(Ok(mut connection)) => {
-                connection.close().await;
-                return Ok(uri);
-            }
+) -> Result<Connection, BrokerError> {
+    let (share, mut reasons) = (limit / uris.len() as u32, Vec::new());
+    for _ in 0..uris.len() {
+        match timeout(share, Connection::open(&uris[0], settings, options, PURPOSE)).await {
+            Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(error)) => reasons.push(reporter.report(error.fault)),
-            Err(_) => reasons.push(format!("{}: no answer within {} s", uri.endpoint(), share.as_secs_f32())),
+            Err(_) => reasons.push(format!("{}: no answer within {} s", uris[0].endpoint(), share.as_secs_f32())),
         }
+        uris.rotate_left(1);
     }
     Err(BrokerError::new(reasons.join("; ")))
 }
 
-async fn answer(mut connection: Connection, question: NodeCheck<'_>) -> Result<Option<String>, BrokerError> {
+async fn answer(
+    mut connection: Connection,
+    question: NodeCheck<'_>,
+    reporter: &Reporter,
+    limit: Duration,
+) -> Option<String> {
     let (dialect, topic_prefix) = (connection.dialect, connection.topic_prefix.clone());
     let (name, is_source) = match question {
         NodeCheck::Kind(name) => {
             let refusal = match dialect.source(&dialect.qualified(name), topic_prefix.as_deref()) {
-                Ok(_) => refuse_stream(connection, name).await.err(),
+                Ok(_) => within(limit, Box::pin(refuse_stream(connection, name))).await.err(),
                 Err(error) => {
                     connection.close().await;
                     Some(error)
                 }
             };
-            return Ok(refusal.map(|error| format!("{name:?}: {error}")));
+            return refusal.map(|error| format!("{name:?}: {error}"));
         }
         NodeCheck::Lookup => {
-            let reason = why_unchecked(&mut connection).await?;
+            let reason = match within(limit, why_unchecked(&mut connection)).await {
+                Ok(reason) => reason,
+                Err(error) => return Some(format!("a request to the broker's management address has failed: {error}")),
+            };
             connection.close().await;
-            return Ok(reason.map(str::to_owned));
+            return reason.map(str::to_owned);
         }
         NodeCheck::Source(name) => (dialect.qualified(name), true),
         NodeCheck::Target(name) => (dialect.qualified(name), false),
@@ -94,19 +104,21 @@ async fn answer(mut connection: Connection, question: NodeCheck<'_>) -> Result<O
     // `Kind` reports a source that is refused by its name.
     let node = if is_source { dialect.source(&name, topic_prefix.as_deref()).ok() } else { Some(dialect.split(&name)) };
     let problem = match node {
-        Some(node) => problem(&mut connection, node, is_source).await,
+        Some(node) => within(limit, problem(&mut connection, node, is_source)).await,
         None => Ok(None),
     };
-    let problem = match problem {
+    let context = format!("can't {} {name:?}", if is_source { "receive from" } else { "send to" });
+    match problem {
         Ok(problem) => {
             connection.close().await;
-            problem
+            problem.map(|problem| format!("{context}: {problem}"))
         }
-        Err(error) if error.condition.is_empty() => return Err(error),
-        Err(error) => Some(error.to_string()),
-    };
-    let verb = if is_source { "receive from" } else { "send to" };
-    Ok(problem.map(|problem| format!("can't {verb} {name:?}: {problem}")))
+        // The kind tells the caller that the broker has not refused the node, which may well exist.
+        Err(error) if error.condition.is_empty() => {
+            Some(reporter.report(error.fault.within(&context).of_kind(FaultKind::Connection)))
+        }
+        Err(error) => Some(format!("{context}: {error}")),
+    }
 }
 
 async fn why_unchecked(connection: &mut Connection) -> Result<Option<&'static str>, BrokerError> {

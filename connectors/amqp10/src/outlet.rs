@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::connection::within;
-use crate::direction::{Direction, FlowControlReason};
+use crate::direction::Direction;
 use crate::error::{BrokerError, TOO_LARGE};
 use crate::frame_stream::ticker;
 use crate::inbox;
@@ -122,7 +122,7 @@ impl OutletTask {
         } else {
             let cause = "the broker does not answer the lookup of an address";
             let fault = Fault::new(FaultKind::Other, cause, "check whether it is low on memory or disk");
-            self.direction.note_outlet(&self.route, Some(FlowControlReason { fault, concerns_all: false }));
+            self.direction.note_outlet(&self.route, Some(fault));
             within(LOOKUP_TIMEOUT, attaching).await
         };
         self.direction.note_outlet(&self.route, None);

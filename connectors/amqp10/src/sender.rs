@@ -18,7 +18,6 @@ use self::links::{Link, LinkPhase};
 use crate::address::AddressLimit;
 use crate::address::forbids_topic;
 use crate::connection::Connection;
-use crate::direction::FlowControlReason;
 use crate::encode;
 use crate::error::{BrokerError, TOO_LARGE};
 use crate::frame_stream::malformed;
@@ -168,11 +167,10 @@ impl Sender {
     }
 
     /// Returns the flow control that blocks sending, if the sender is not waiting for a reply instead.
-    pub(crate) fn hold(&self) -> Option<FlowControlReason> {
+    pub(crate) fn hold(&self) -> Option<Fault> {
         if self.connection.session.window == 0 && (self.partial.is_some() || !self.waiting.is_empty()) {
             let cause = "the broker has closed the session window";
-            let fault = Fault::new(FaultKind::Other, cause, "check whether it is low on memory or disk");
-            return Some(FlowControlReason { fault, concerns_all: true });
+            return Some(Fault::new(FaultKind::Other, cause, "check whether it is low on memory or disk"));
         }
         let (next, _) = self.waiting.front()?;
         let owes_nothing =
@@ -184,7 +182,7 @@ impl Sender {
                 "check whether the queue is full",
             )
         };
-        owes_nothing.then(|| FlowControlReason { fault: Fault::quoting(&next.to, no_credit), concerns_all: false })
+        owes_nothing.then(|| Fault::quoting(&next.to, no_credit))
     }
 
     pub(crate) fn pass(&mut self, time: Duration) {

@@ -18,6 +18,8 @@ use crate::session::Session;
 const MIN_INTERVAL: i64 = 1000;
 const MAX_INTERVAL: i64 = 20_000;
 const RETRY_INTERVAL: i64 = 2000;
+/// How long a renewal may wait for the management links. A lock of the default minute has expired by then.
+const MAX_OVERDUE: i64 = 40_000;
 const MAX_TOKENS_PER_REQUEST: usize = 100;
 const OK: i64 = 200;
 const BAD_REQUEST: i64 = 400;
@@ -110,10 +112,14 @@ impl Locks {
 
     /// Requests the renewals that are due. `link` is the name of the link that the messages came on.
     pub(super) fn renew(&mut self, link: &str, connection: &mut Connection) -> Result<(), BrokerError> {
+        let now = (self.clock)();
         if self.links.as_ref().is_some_and(RequestLinks::has_unsent) {
+            if self.renewals().any(|renewal| now - renewal.due > MAX_OVERDUE) {
+                let cause = "the broker takes no requests to renew locks, so it delivers the unsettled messages again";
+                return Err(BrokerError::with_remedy(FaultKind::Other, cause, "check whether it is overloaded"));
+            }
             return Ok(());
         }
-        let now = (self.clock)();
         let mut requests = self.message_requests(link, now);
         for (link, (id, renewal)) in self.sessions.iter_mut().filter(|(_, (_, renewal))| renewal.is_due(now)) {
             self.last_request += 1;
@@ -243,9 +249,13 @@ impl Locks {
     }
 
     fn requested_by(&mut self, request: Option<u64>) -> impl Iterator<Item = &mut Renewal> {
+        self.renewals()
+            .filter(move |renewal| renewal.request.is_some_and(|(own, _)| request.is_none_or(|request| own == request)))
+    }
+
+    fn renewals(&mut self) -> impl Iterator<Item = &mut Renewal> {
         let of_messages = self.messages.values_mut().map(|(_, renewal)| renewal);
-        let all = of_messages.chain(self.sessions.values_mut().map(|(_, renewal)| renewal));
-        all.filter(move |renewal| renewal.request.is_some_and(|(own, _)| request.is_none_or(|request| own == request)))
+        of_messages.chain(self.sessions.values_mut().map(|(_, renewal)| renewal))
     }
 }
 

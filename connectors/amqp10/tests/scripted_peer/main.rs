@@ -4,5 +4,7 @@
 
 #[path = "../brokers/client.rs"]
 mod client;
+mod faulty_broker;
+mod isolation;
 mod malformed;
 mod scripted;

@@ -91,15 +91,19 @@ fn answer_attach(attach: &[u8], part: PeerRole) -> Vec<u8> {
     }
 }
 
-/// Sends the script after the first transfer or credit.
-async fn play(mut socket: TcpStream, part: PeerRole, mut script: Vec<u8>) -> io::Result<()> {
+pub(crate) async fn accept_login(socket: &mut TcpStream) -> io::Result<()> {
     let header = socket.read_u64().await?;
     socket.write_u64(header).await?;
-    socket.write_all(&frame(SASL_MECHANISMS, &[b"\xE0\x08\x01\xA3\x05PLAIN"])).await?;
-    read(&mut socket).await?;
+    socket.write_all(&frame(SASL_MECHANISMS, &[b"\xE0\x12\x02\xA3\x05PLAIN\x09ANONYMOUS"])).await?;
+    read(socket).await?;
     socket.write_all(&frame(SASL_OUTCOME, &[&[0x50, 0]])).await?;
     let header = socket.read_u64().await?;
-    socket.write_u64(header).await?;
+    socket.write_u64(header).await
+}
+
+/// Sends the script after the first transfer or credit.
+async fn play(mut socket: TcpStream, part: PeerRole, mut script: Vec<u8>) -> io::Result<()> {
+    accept_login(&mut socket).await?;
     loop {
         let theirs = read(&mut socket).await?;
         let ours = match theirs.get(6).copied() {
