@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use connector_api::memory::PublishResponse;
 use mqbridge::bridge::BridgeParts;
 use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{ConnectionParameters, EstablishConnection, Guid, Ping, UserMessage};
@@ -17,11 +18,12 @@ use tokio::net::{TcpStream, UdpSocket};
 use super::thread_log::ThreadLog;
 use super::{TIMEOUT, until};
 use crate::harness::bridge::{self, send_as, send_packets};
-use crate::harness::orders_route::{ORDERS, message, orders};
+use crate::harness::orders_route::{ORDERS, message, orders, route, to, treat};
 use crate::harness::setup::{RunningBridge, Setup};
 
 const MACHINE: Guid = Guid::from_wire(*b"a sending server");
 const OTHER: Guid = Guid::from_wire(*b"another machine.");
+const THIRD: Guid = Guid::from_wire(*b"a third machine.");
 
 struct Site {
     setup: Setup,
@@ -236,6 +238,41 @@ async fn a_sender_that_waits_for_the_broker_is_no_second_problem() {
     site.setup.system.unblock();
     site.running.wait_for_depth(ORDERS, 0).await;
     site.assert_closed("resolved").await;
+}
+
+#[tokio::test]
+async fn a_route_that_holds_its_senders_explains_only_their_failures() {
+    let from = "quota = '1 MiB'\nacknowledge = 'stored'";
+    let large_for_other = |ordinal| UserMessage { properties: large(0).properties, ..to("other", ordinal) };
+    for is_network in [true, false] {
+        let routes = [orders(from, ""), route("other", from, "")];
+        let site = Site::start(Setup::new("[log]\nformat = 'json'\nheartbeat = '10s'", &routes), 9).await;
+        let address = site.running.address;
+        treat(&site.setup, PublishResponse::Nack);
+        send_as(OTHER, address, [large(1), large(2)]).await;
+        send_as(MACHINE, address, [to("other", 3)]).await;
+        site.setup.system.confirm_after(Duration::from_secs(20));
+        let broken = [&handshake(MACHINE, Guid::NULL), &to("other", 4).to_packet().unwrap()[..30]].concat();
+        site.repeat(4, 30, async |number| {
+            assert!(send_packets(OTHER, address, [(large(5).to_packet().unwrap(), true)]).await.is_err());
+            if is_network {
+                return say(address, &broken).await;
+            }
+            site.running.wait_for_depth(r"private$\other", 0).await;
+            send_as(THIRD, address, [10, 11].map(|ordinal| large_for_other(2 * number + ordinal))).await;
+            assert!(!is_taken(address, &large_for_other(100)).await);
+        })
+        .await;
+        site.rest().await;
+        let opened = site.events("problem_opened");
+        assert!(opened.iter().any(|line| line["route"] == "orders" && line["kind"] == "not-ready"), "{opened:?}");
+        let refused: Vec<_> = opened.iter().filter(|line| line["kind"] == "refused").collect();
+        assert_eq!(refused.len(), 1, "{opened:?}");
+        let text = refused[0]["message"].as_str().unwrap();
+        assert!(text.contains(&MACHINE.to_string()) && !text.contains(&OTHER.to_string()), "{text}");
+        assert!(text.contains(if is_network { "connections break" } else { "cannot take" }), "{text}");
+        site.running.crash().await;
+    }
 }
 
 #[tokio::test]

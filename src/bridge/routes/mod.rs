@@ -4,6 +4,7 @@ mod access_history;
 pub(super) mod active_routes;
 pub(super) mod admission;
 pub(super) mod authentication_flags;
+pub(super) mod dependency;
 pub(super) mod destination_cache;
 pub(super) mod foreign;
 pub(super) mod misaddressed;

@@ -570,7 +570,8 @@ impl SessionDriver {
             DisconnectReason::Session(CloseCause::Local(_)) if self.is_over_session_limit => cause::NO_ROOM,
             _ => ended.word(),
         };
-        self.permit.sessions.turned_away.note(caller, cause, ended.to_string(), self.clock.now());
+        let dependencies = self.intake.dependencies();
+        self.permit.sessions.turned_away.note(caller, cause, ended.to_string(), dependencies, self.clock.now());
     }
 }
 

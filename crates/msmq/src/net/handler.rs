@@ -40,6 +40,12 @@ pub trait MessageHandler: Send {
 
     /// Ends what [`Self::begin_burst`] has begun.
     fn end_burst(&mut self) {}
+
+    /// Returns the handler's own numbers for whatever it needs to settle the messages so far, such as their queues. If
+    /// the session fails before any is settled, they appear in [`TurnedAway`](super::TurnedAway).
+    fn dependencies(&self) -> Vec<u32> {
+        Vec::new()
+    }
 }
 
 /// The handle that settles one received message, exactly once. Dropping it unsettled closes the session without an

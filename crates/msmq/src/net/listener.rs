@@ -64,7 +64,8 @@ impl Listener {
                     }
                     Err(error) => {
                         tracing::warn!(event = "accept_failed", reason = %error, "a connection could not be accepted");
-                        sessions.turned_away.note(Caller::UNKNOWN, "not-accepted", error.to_string(), clock.now());
+                        let reason = error.to_string();
+                        sessions.turned_away.note(Caller::UNKNOWN, "not-accepted", reason, Vec::new(), clock.now());
                         sessions.make_room();
                         clock.sleep(ACCEPT_PAUSE).await;
                     }

@@ -65,7 +65,7 @@ impl PingResponder {
                 // Such a machine never connects, so this is the only sign of it.
                 let caller =
                     Caller { address: canonical(from).ip(), machine: request.queue_manager, server: Guid::NULL };
-                sessions.turned_away.note(caller, cause::NO_ROOM, NO_ROOM.to_owned(), clock.now());
+                sessions.turned_away.note(caller, cause::NO_ROOM, NO_ROOM.to_owned(), Vec::new(), clock.now());
             }
             let answer = request.response(own, is_refused).encode();
             if let Err(error) = self.socket.send_to(&answer, from).await {

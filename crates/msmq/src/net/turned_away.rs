@@ -40,6 +40,8 @@ pub struct TurnedAway {
     pub cause: &'static str,
     /// The last failure as a sentence, which may quote a packet.
     pub reason: String,
+    /// The [dependencies](super::MessageHandler::dependencies) of the messages in the last attempt.
+    pub dependencies: Vec<u32>,
     /// The number of failures in a row.
     pub attempts: u32,
     /// When the first of them occurred.
@@ -58,7 +60,14 @@ impl TurnedAway {
 pub(super) struct TurnedAwayTable(Mutex<BTreeMap<Caller, TurnedAway>>);
 
 impl TurnedAwayTable {
-    pub(super) fn note(&self, caller: Caller, cause: &'static str, reason: String, now: Moment) {
+    pub(super) fn note(
+        &self,
+        caller: Caller,
+        cause: &'static str,
+        reason: String,
+        dependencies: Vec<u32>,
+        now: Moment,
+    ) {
         let Caller { address, machine, .. } = caller;
         let mut table = self.locked();
         let first_of_address = Caller { address, machine: Guid::NULL, server: Guid::NULL };
@@ -70,7 +79,7 @@ impl TurnedAwayTable {
             _ => (0, now),
         };
         let attempts = attempts.saturating_add(1);
-        table.insert(caller, TurnedAway { address, machine, cause, reason, attempts, first, last: now });
+        table.insert(caller, TurnedAway { address, machine, cause, reason, dependencies, attempts, first, last: now });
     }
 
     pub(super) fn forget(&self, caller: Caller) {
@@ -102,7 +111,7 @@ mod tests {
     #[test]
     fn no_flood_displaces_a_listed_machine_or_exceeds_the_limits() {
         let table = TurnedAwayTable::default();
-        let note = |caller| table.note(caller, "", String::new(), Moment::default());
+        let note = |caller| table.note(caller, "", String::new(), Vec::new(), Moment::default());
         (1..=5000).for_each(|machine| note(caller(2, machine)));
         note(caller(1, 1));
         assert_eq!(attempts(&table).len(), MAX_PEERS_PER_ADDRESS + 1);
@@ -115,7 +124,8 @@ mod tests {
     fn a_long_pause_begins_a_new_row() {
         let table = TurnedAwayTable::default();
         for (minutes, expected) in [(0, 1), (10, 2), (21, 1)] {
-            table.note(caller(1, 1), "", String::new(), Moment::from_start(Duration::from_mins(minutes)));
+            let now = Moment::from_start(Duration::from_mins(minutes));
+            table.note(caller(1, 1), "", String::new(), Vec::new(), now);
             assert_eq!(attempts(&table), [expected]);
         }
     }

@@ -5,11 +5,13 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use futures_util::FutureExt;
 use tokio::sync::{mpsc, watch};
 
+use super::SESSION_WINDOW;
 use super::ingress::{CheckedMessage, Ingress};
 use super::unreadable::UnreadablePacket;
 use crate::bridge::encryption::decryptor::{DecryptionRequester, SenderTrustLevel};
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::RouteCache;
+use crate::bridge::routes::dependency::Dependency;
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::security_checks::{NotAdmitted, SecurityCheckResult, SecurityChecker, SessionLiveness};
 use crate::bridge::tracking::acks::order_acks::DestinationKeys;
@@ -38,6 +40,8 @@ pub(crate) struct SessionIngress {
     routes: RouteCache,
     /// Present during a burst.
     ack_batches: Option<Vec<AckBatch>>,
+    /// What the first messages have needed. Later ones come only after the session has worked.
+    dependencies: Vec<u32>,
 }
 
 /// A work item for the task that runs a session's security checks.
@@ -114,6 +118,7 @@ impl SessionIngress {
             destinations: DestinationKeys::default(),
             routes: RouteCache::default(),
             ack_batches: None,
+            dependencies: Vec::new(),
         }
     }
 
@@ -162,6 +167,17 @@ impl SessionIngress {
             self.waiting.fetch_sub(1, Ordering::AcqRel);
         }
     }
+
+    fn note_dependencies(&mut self, checked: &CheckedMessage) {
+        if self.dependencies.len() >= usize::from(SESSION_WINDOW) {
+            return;
+        }
+        let route = checked.outcome.as_ref().ok();
+        let may_ask_directory = checked.undecided.is_some()
+            || route.is_some_and(|route| SecurityChecker::is_needed(&checked.arrival.message, route));
+        self.dependencies.extend(route.map(|route| Dependency::Route(route.queue).number()));
+        self.dependencies.extend(may_ask_directory.then(|| Dependency::Directory.number()));
+    }
 }
 
 impl MessageHandler for SessionIngress {
@@ -185,6 +201,7 @@ impl MessageHandler for SessionIngress {
         let Some(checked) = self.ingress.judge(arrival, verdict, now, &mut self.destinations, &mut self.routes) else {
             return;
         };
+        self.note_dependencies(&checked);
         if self.waiting.load(Ordering::Acquire) > 0 {
             return self.leave(SecurityCheckJob::Waiting(Box::new(checked)));
         }
@@ -206,6 +223,10 @@ impl MessageHandler for SessionIngress {
 
     fn end_burst(&mut self) {
         self.ack_batches = None;
+    }
+
+    fn dependencies(&self) -> Vec<u32> {
+        self.dependencies.clone()
     }
 }
 

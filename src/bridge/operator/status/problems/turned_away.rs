@@ -1,6 +1,6 @@
 //! The problems of senders that keep being turned away. Their messages wait on Windows, and expire there unseen.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use super::observations::{Observations, RouteFault, WaitingPlace};
@@ -8,6 +8,7 @@ use super::{Audience, Problem};
 use crate::bridge::operator::status::BridgeView;
 use crate::bridge::operator::status::refusals::RECENT;
 use crate::bridge::operator::status::route_health::Obstacle;
+use crate::bridge::routes::dependency::Dependency;
 use crate::net::TurnedAway;
 use crate::telemetry::refusal_causes::explain_refusal;
 use crate::telemetry::text::counted;
@@ -56,15 +57,18 @@ impl BridgeView {
             _ => matches!(route.waiting, WaitingPlace::BridgeAndWindows | WaitingPlace::Windows),
         };
         let routes = self.internal.admission.routes();
-        let holds_senders = seen.store.is_some()
-            || seen.directory.is_some()
-            || seen.stalls.values().flatten().any(|route| routes.by_name(route).is_some())
-            || seen.routes.iter().any(holds);
+        let holding = seen.routes.iter().filter(|route| holds(route)).map(|route| &route.route);
+        let holding = holding.chain(seen.stalls.values().flatten()).filter_map(|name| routes.by_name(name));
+        let failed = holding.map(|route| Dependency::Route(route.queue));
+        let failed = failed.chain(seen.directory.is_some().then_some(Dependency::Directory));
+        let failed: HashSet<_> = failed.map(Dependency::number).collect();
         let mut reported = Vec::new();
         self.sessions.retain_turned_away(|peer| {
             let failure = Failure::of(peer);
+            // All senders need the store.
+            let is_held = seen.store.is_some() || peer.dependencies.iter().any(|it| failed.contains(it));
             // The time of another problem does not count, because the sender needs a moment to recover from it.
-            let is_explained = holds_senders && matches!(failure, Failure::Held | Failure::Network);
+            let is_explained = is_held && matches!(failure, Failure::Held | Failure::Network);
             // The bridge has reached itself, which its destination reports.
             if is_explained || peer.machine == self.guid {
                 return false;
