@@ -305,13 +305,24 @@ pub(super) struct Queue {
     head: Mutex<MemoryHead>,
     insertion: Mutex<()>,
     recent: Mutex<RecentRows>,
+    first_row: Mutex<FirstRow>,
+}
+
+/// When a queue's first row was received, so that reports read it only after a change.
+#[derive(Debug, Default)]
+pub(super) struct FirstRow {
+    /// Counts the commits that have changed the queue.
+    pub(super) version: u64,
+    /// `None` until it is read.
+    pub(super) received_at: Option<u64>,
 }
 
 impl Queue {
     fn new(id: QueueId, name: String) -> Self {
         let limit = AtomicU64::new(u64::MAX);
-        let (messages, bytes, entered, head, insertion, recent) = Default::default();
-        Self { id, name, messages, bytes, entered, limit, arrivals: watch::Sender::new(0), head, insertion, recent }
+        let (messages, bytes, entered, head, insertion, recent, first_row) = Default::default();
+        let arrivals = watch::Sender::new(0);
+        Self { id, name, messages, bytes, entered, limit, arrivals, head, insertion, recent, first_row }
     }
 
     pub(super) fn limit(&self) -> u64 {
@@ -355,6 +366,16 @@ impl Queue {
 
     pub(super) fn recent(&self) -> MutexGuard<'_, RecentRows> {
         self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn first_row(&self) -> MutexGuard<'_, FirstRow> {
+        self.first_row.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns when the first message was received, if that is known without the disk.
+    pub(super) fn known_oldest(&self) -> Option<u64> {
+        let has_only_rows = self.head().is_empty();
+        self.first_row().received_at.filter(|_| has_only_rows)
     }
 
     pub(super) fn arrivals(&self) -> watch::Receiver<u64> {
@@ -437,6 +458,9 @@ impl Queues {
             directory.by_id.insert(id.0, queue.clone());
             queue
         });
+        let mut first_row = queue.first_row();
+        *first_row = FirstRow { version: first_row.version + 1, received_at: None };
+        drop(first_row);
         queue.count_entered(entered);
         queue.messages.store(row.messages, Ordering::Relaxed);
         queue.bytes.store(row.bytes, Ordering::Relaxed);

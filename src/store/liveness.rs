@@ -45,9 +45,13 @@ impl Store {
 
     /// Returns the depth of each queue, and the age in seconds of its first message if the disk answers in time.
     pub(crate) fn backlogs(&self, queues: impl Iterator<Item = QueueId>, now: u64) -> Vec<(Depth, Option<u64>)> {
-        let depths: Vec<_> = queues.map(|queue| (queue, self.depth(queue))).collect();
-        let occupied = depths.iter().filter(|(_, depth)| depth.messages > 0);
-        let reads = occupied.map(|&(queue, _)| move |store: &Self| store.oldest(queue)).collect();
+        let from_memory = |id| {
+            let queue = self.writer.shared.queues.by_id_or_empty(id);
+            (id, queue.depth(), queue.known_oldest())
+        };
+        let queues: Vec<_> = queues.map(from_memory).collect();
+        let unknown = queues.iter().filter(|(_, depth, known)| depth.messages > 0 && known.is_none());
+        let reads = unknown.map(|&(queue, ..)| move |store: &Self| store.oldest(queue)).collect();
         let mut arrivals = self.read_all_for_report(reads).into_iter();
         let mut next_age = || match arrivals.next()? {
             Ok(came) => Some(now.saturating_sub(came?)),
@@ -57,7 +61,18 @@ impl Store {
                 None
             }
         };
-        depths.into_iter().map(|(_, depth)| (depth, if depth.messages > 0 { next_age() } else { None })).collect()
+        let with_age = |(_, depth, known): (_, Depth, Option<u64>)| match known {
+            _ if depth.messages == 0 => (depth, None),
+            Some(came) => (depth, Some(now.saturating_sub(came))),
+            None => (depth, next_age()),
+        };
+        queues.into_iter().map(with_age).collect()
+    }
+
+    /// Returns the number of read transactions so far, by which tests measure work.
+    #[doc(hidden)]
+    pub fn read_transactions(&self) -> u64 {
+        self.writer.shared.reads.load(Ordering::Relaxed)
     }
 
     /// Runs a read that only adds detail to a report, and returns `None` if the disk does not answer in time.
@@ -72,7 +87,10 @@ impl Store {
 
     /// Returns the results up to the first read that is late. The reads share a thread, because a busy machine can take
     /// a tenth of a second to run a new one.
-    fn read_all_for_report<T: Send + 'static>(&self, reads: Vec<impl FnOnce(&Self) -> T + Send + 'static>) -> Vec<T> {
+    pub(crate) fn read_all_for_report<T: Send + 'static>(
+        &self,
+        reads: Vec<impl FnOnce(&Self) -> T + Send + 'static>,
+    ) -> Vec<T> {
         let overdue = || self.writer.shared.overdue_read.lock().unwrap_or_else(PoisonError::into_inner);
         let mut results = Vec::new();
         if reads.is_empty() || !overdue().as_ref().is_none_or(JoinHandle::is_finished) {

@@ -56,7 +56,7 @@ mod writer;
 use std::fmt;
 use std::future::Future;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 
@@ -452,6 +452,7 @@ impl Store {
             closed: AtomicBool::new(false),
             record: WriteCounters::default(),
             beat: WriterHeartbeat::default(),
+            reads: AtomicU64::new(0),
             overdue_read: Mutex::new(None),
         });
         writer_state.quota.on_commit(&writer_state.ledger);
@@ -723,6 +724,8 @@ struct Shared {
     closed: AtomicBool,
     record: WriteCounters,
     beat: WriterHeartbeat,
+    /// Counts the read transactions.
+    reads: AtomicU64,
     /// The last thread of [`Store::read_for_report`] that did not finish in time.
     overdue_read: Mutex<Option<JoinHandle<()>>>,
 }
@@ -736,6 +739,7 @@ impl Shared {
 
     /// Runs `read` in a read transaction.
     fn read<T>(&self, read: impl FnOnce(&ReadTransaction) -> Result<T, DatabaseFailure>) -> Result<T, StoreError> {
+        self.reads.fetch_add(1, Ordering::Relaxed);
         liveness::wait_for_disk(|| {
             let engine = self.engine.read().unwrap_or_else(PoisonError::into_inner);
             let Some(engine) = engine.as_ref() else { return Err(self.not_open()) };

@@ -516,8 +516,9 @@ pub(super) fn route(shared: &Shared, queue: QueueId, position: Position) -> Resu
 
 /// Returns when the first message in the queue was received.
 pub(super) fn oldest(shared: &Shared, queue: QueueId) -> Result<Option<u64>, StoreError> {
-    let without_row =
-        shared.queues.by_id_or_empty(queue).head().iter().next().map(|(at, offer)| (at, offer.message.received_at));
+    let state = shared.queues.by_id_or_empty(queue);
+    let version = state.first_row().version;
+    let without_row = state.head().iter().next().map(|(at, offer)| (at, offer.message.received_at));
     let end = |inverse_priority, arrival| schema::message_key(queue, Position { inverse_priority, arrival });
     let head = shared.read(|transaction| {
         let table = transaction.open_table(schema::MESSAGES)?;
@@ -531,6 +532,11 @@ pub(super) fn oldest(shared: &Shared, queue: QueueId) -> Result<Option<u64>, Sto
     match head {
         None => Ok(without_row.map(|(_, received_at)| received_at)),
         Some((row, Ok(received_at))) => {
+            let mut first_row = state.first_row();
+            // A commit since the start of the read may have removed the row.
+            if first_row.version == version {
+                first_row.received_at = Some(received_at);
+            }
             Ok(Some(without_row.filter(|(at, _)| *at < row).map_or(received_at, |(_, first)| first)))
         }
         Some((position, Err(why))) => Err(shared.unreadable(position, ReadFailure::Row(why))),
