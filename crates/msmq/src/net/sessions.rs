@@ -15,8 +15,9 @@ use crate::wire::{Guid, Malformed};
 pub struct Sessions {
     state: Arc<Mutex<RegistryState>>,
     places: SessionLimits,
-    /// Signaled whenever a session opens.
-    opened: Arc<watch::Sender<()>>,
+    /// Signaled when a session opens. The peer's GUID selects one, so that a session does not wake thousands of tasks
+    /// that wait for other machines.
+    opened: Arc<[watch::Sender<()>; 256]>,
     pub(super) tally: Arc<SessionCounters>,
     pub(super) unsettled_bytes: Arc<AtomicUsize>,
     pub(super) turned_away: Arc<TurnedAwayTable>,
@@ -141,7 +142,8 @@ pub(super) struct SessionPermit {
 impl Sessions {
     /// Creates an empty registry with these limits.
     pub fn new(places: SessionLimits) -> Self {
-        let (state, opened, tally, unsettled_bytes, turned_away) = Default::default();
+        let (state, tally, unsettled_bytes, turned_away) = Default::default();
+        let opened = Arc::new(std::array::from_fn(|_| watch::Sender::default()));
         Self { state, places, opened, tally, unsettled_bytes, turned_away }
     }
 
@@ -223,7 +225,7 @@ impl Sessions {
 
     /// Resolves when the next session with a queue manager opens, incoming or outgoing. Cancel safe.
     pub fn opened(&self, queue_manager: Guid) -> impl Future<Output = ()> + use<> {
-        let (sessions, mut opened) = (self.clone(), self.opened.subscribe());
+        let (sessions, mut opened) = (self.clone(), self.signal_of(queue_manager).subscribe());
         async move {
             loop {
                 // Cannot fail: `sessions` keeps the sender alive.
@@ -233,6 +235,10 @@ impl Sessions {
                 }
             }
         }
+    }
+
+    fn signal_of(&self, queue_manager: Guid) -> &watch::Sender<()> {
+        &self.opened[usize::from(queue_manager.to_wire().into_iter().fold(0, u8::wrapping_add))]
     }
 
     /// Evicts the oldest connection without a handshake, to free resources after a failed `accept`.
@@ -264,7 +270,7 @@ impl SessionPermit {
         let report = SessionReport { peer, role, since, received: 0 };
         state.insert(self.number, OpenSession { report, session_handle });
         drop(state);
-        self.sessions.opened.send_replace(());
+        self.sessions.signal_of(peer.queue_manager).send_replace(());
         self.sessions.tally.opened(role);
         if twin.is_some() {
             self.sessions.tally.twin();
@@ -314,7 +320,37 @@ impl Drop for SessionPermit {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::Ordering;
+    use std::task::{Context, Wake, Waker};
+
+    use super::super::session_handle::CloseReasonCell;
     use super::*;
+
+    #[derive(Default)]
+    struct Wakeups(AtomicUsize);
+
+    impl Wake for Wakeups {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn a_new_session_wakes_few_of_those_that_wait_for_other_machines() {
+        let (sessions, wakeups) = (Sessions::new(SessionLimits::new(1)), Arc::<Wakeups>::default());
+        let machine = |number: u32| Guid::derived(Guid::NULL, &number.to_string());
+        let waker = Waker::from(Arc::clone(&wakeups));
+        let mut context = Context::from_waker(&waker);
+        let mut waits: Vec<_> = (0..5000).map(|number| Box::pin(sessions.opened(machine(number)))).collect();
+        assert!(waits.iter_mut().all(|wait| wait.as_mut().poll(&mut context).is_pending()));
+        let address = "10.0.0.1:1000".parse().unwrap();
+        let peer = Peer { address, local: address, queue_manager: machine(7) };
+        let (session_handle, _outbox) = SessionHandle::new(peer, CloseReasonCell::default());
+        let permit = sessions.admit();
+        permit.open(peer, Moment::default(), SessionRole::Acceptor, session_handle);
+        assert!((1..50).contains(&wakeups.0.load(Ordering::Relaxed)));
+        assert!(waits[7].as_mut().poll(&mut context).is_ready());
+    }
 
     #[test]
     fn a_dual_stack_peer_is_not_a_duplicate_identity() {

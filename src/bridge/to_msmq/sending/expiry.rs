@@ -28,6 +28,12 @@ impl ExpiryScanSchedule {
         now >= self.not_before && self.first.is_some_and(|first| unix_now > first)
     }
 
+    /// Returns when the next full scan is due, unless the wall clock jumps. `None` if no message can expire.
+    pub(super) fn due_at(&self, unix_now: u64, now: Moment) -> Option<Moment> {
+        let left = self.first?.saturating_add(1).saturating_sub(unix_now);
+        Some(self.not_before.max(now + Duration::from_secs(left)))
+    }
+
     /// Records the start of a full scan.
     pub(super) const fn begin(&mut self) {
         self.first = None;
@@ -51,6 +57,19 @@ impl ExpiryScanSchedule {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_queue_that_cannot_send_needs_no_timer_before_its_first_deadline() {
+        let at = |seconds| Moment::from_start(Duration::from_secs(seconds));
+        let mut sweeps = ExpiryScanSchedule::default();
+        sweeps.saw(None);
+        assert_eq!(sweeps.due_at(100, at(0)), None);
+        sweeps.saw(Some(150));
+        assert_eq!(sweeps.due_at(100, at(0)), Some(at(51)));
+        assert!(sweeps.is_due(151, at(51)));
+        sweeps.ended(Depth::default(), at(60));
+        assert_eq!(sweeps.due_at(160, at(60)), Some(at(62)), "a message that had to stay waits for the pause");
+    }
 
     #[test]
     fn an_expiry_scan_runs_only_after_a_deadline_and_is_rate_limited() {

@@ -30,7 +30,7 @@ use crate::store::{Position, Reader, StoreError};
 
 /// Bytes read from the store at once.
 pub(super) const READ_BYTES: usize = 4 << 20;
-/// How often a failing queue is checked for expired messages, and a failed read or removal is retried.
+/// The shortest pause between two checks of a failing queue for expired messages, and after a failed read or removal.
 pub(super) const TICK: Duration = Duration::from_secs(1);
 
 /// A peer acknowledges this many messages without waiting for its timer: the bits of `RecoverableMsgAckFlags`.
@@ -439,7 +439,8 @@ impl OutgoingSender {
             && self.context.outgoing.drop_idle(&self.queue).await
     }
 
-    /// Waits until the next connection attempt is due, and meanwhile expires messages.
+    /// Waits until the next connection attempt is due, and meanwhile expires messages. It does not poll, because
+    /// thousands of machines can be unreachable.
     async fn wait_for_retry(&mut self, unreachable: &NoSession) {
         let context = Arc::clone(&self.context);
         // A stopping bridge closes sessions itself, which is no fault of the machine.
@@ -450,8 +451,23 @@ impl OutgoingSender {
         let mut called = std::pin::pin!(context.connections.pool.called_by(known_machine(&self.queue.name)));
         while context.clock.now() < unreachable.again_at && !self.stop.is_requested() && !self.follow_address() {
             self.sweep().await;
+            let (clock, now) = (context.clock, context.clock.now());
+            let timers = [self.sweeps.due_at(clock.unix_now(), now), self.stranded.retry_at];
+            let due = timers.into_iter().flatten().fold(unreachable.again_at, Ord::min);
+            let next_sweep = async {
+                tokio::select! {
+                    () = clock.sleep_until(due) => {}
+                    () = self.watcher.wait() => {}
+                    () = self.queue.progress.notified() => {}
+                }
+                let earliest = (now + TICK).min(unreachable.again_at);
+                if clock.now() < earliest {
+                    clock.sleep_until(earliest).await;
+                }
+            };
             tokio::select! {
-                () = context.clock.sleep_until((context.clock.now() + TICK).min(unreachable.again_at)) => {}
+                () = next_sweep => {}
+                Ok(()) = self.addresses.changed() => self.addresses.mark_changed(),
                 () = &mut called => return,
                 () = self.stop.requested() => {}
             }
