@@ -3,6 +3,7 @@
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
+mod absent_senders;
 mod bridge_events;
 mod disk_events;
 mod event_coverage;

@@ -27,12 +27,10 @@ use self::problems::kept::KeptCauses;
 use self::reconnects::Reconnects;
 use self::refusals::RefusalTimes;
 use self::report::{QueueStatus, StatusReport};
-use self::snapshot::BridgeSnapshot;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::from_msmq::receiving::ports::PortState;
 use crate::bridge::operator::queue_admin::{QueueAdmin, QueueKind};
 use crate::bridge::routes::active_routes::ActiveRoutes;
-use crate::bridge::routes::redaction::Audience;
 use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::route_state::RouteState;
@@ -199,11 +197,10 @@ impl BridgeView {
     async fn keep(self: Arc<Self>, stop: Stop) {
         let look = || {
             self.sessions.open();
-            self.internal.outgoing.probe_locks();
             self.services.states.of("");
             // Sampled even if no status is requested, to know when a problem began.
             self.services.disk.sample(self.clock.now());
-            self.internal.outgoing.sample_stalls();
+            self.internal.outgoing.probe();
             self.recent_refusals();
         };
         self.heartbeat.clone().run(self.clock, look, stop).await;
@@ -211,8 +208,8 @@ impl BridgeView {
 
     /// Whether every required route can forward. The reasons have no message content.
     pub fn readiness(&self) -> Readiness {
-        let BridgeSnapshot { is_ready, not_ready, .. } = self.figures_for(Audience::Anyone);
-        if is_ready { Readiness::Ready } else { Readiness::NotReady(not_ready) }
+        let reasons = self.not_ready(&self.route_states());
+        if reasons.is_empty() { Readiness::Ready } else { Readiness::NotReady(reasons) }
     }
 
     /// Returns a one-line summary. It reads only memory, so a stuck disk does not block the caller.

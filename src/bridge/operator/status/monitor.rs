@@ -17,7 +17,7 @@ use crate::store::QueueId;
 use crate::telemetry::text::{counted, exact_span, span};
 use crate::telemetry::wait::Awaited;
 
-/// A check takes time for each route, so a bridge with thousands checks less often.
+/// A check takes time for each route and each stopped destination, so a bridge with thousands checks less often.
 const ROUTES_PER_SECOND: usize = 500;
 
 /// The messages that wait in some queues.
@@ -51,7 +51,9 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
     let start = view.clock.now();
     let (mut last_heartbeat, mut next_summary) = (start, start + summary::EVERY);
     loop {
-        let pause = if tracker.is_changing() { 1 } else { (view.route_count() / ROUTES_PER_SECOND).max(1) };
+        let destinations: usize = tracker.blocking().map(|problem| problem.facts.destinations.len()).sum();
+        let work = view.route_count() + destinations;
+        let pause = if tracker.is_changing() { 1 } else { (work / ROUTES_PER_SECOND).max(1) };
         let wake = view.clock.now() + Duration::from_secs(pause as u64);
         let check = async {
             view.clock
@@ -93,16 +95,21 @@ impl BridgeView {
         let listen = loop {
             self.clock.sleep(pause).await;
             let view = Arc::clone(&self);
-            if let Ok(figures) = tokio::task::spawn_blocking(move || view.figures_for(Audience::Anyone)).await {
+            let check = move || {
+                let routes = view.route_states();
+                let connectors = view.connector_figures(&view.active_routes.now(), Audience::Anyone);
+                (view.not_ready(&routes).is_empty(), routes, connectors)
+            };
+            if let Ok((is_ready, routes, connectors)) = tokio::task::spawn_blocking(check).await {
                 // The bridge counts as ready while routes create their queues, or optional ones first connect.
-                let mut routes = figures.routes.iter().chain(&figures.return_routes);
+                let mut routes = routes.iter();
                 let started_routes = routes.clone().filter(|route| route.state != RouteState::Waiting).count();
                 let has_stalled = progress.has_stalled(started_routes, self.clock.now());
-                let mut connectors = figures.connectors.iter().map(|connector| &connector.status);
+                let mut connectors = connectors.iter().map(|connector| &connector.status);
                 let is_starting = routes.any(|route| route.is_ready && route.state == RouteState::Waiting)
                     || connectors.any(|connector| connector.peer.is_none() && connector.reason.is_none());
-                if figures.is_ready && (!is_starting || has_stalled) {
-                    break figures.queue_manager.listen;
+                if is_ready && (!is_starting || has_stalled) {
+                    break self.ports.now().listen.clone();
                 }
             }
             let longest = (self.route_count() / ROUTES_PER_SECOND).max(1);

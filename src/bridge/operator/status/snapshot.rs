@@ -191,11 +191,8 @@ impl BridgeView {
         let refused = self.services.counters.refusals();
         let routes = self.routes(&active_routes, &stored, audience);
         let return_routes = self.return_routes(&active_routes, audience);
-        let required = routes.iter().chain(&return_routes).filter(|route| route.is_required);
-        let mut not_ready: Vec<_> = required.flat_map(|route| route.not_ready.iter().cloned()).collect();
-        not_ready.extend(self.store.look_for_file().err().map(|error| error.to_string()));
+        let not_ready = self.not_ready(routes.iter().chain(&return_routes));
         let ports = self.ports.now();
-        not_ready.extend(ports.closed.clone());
         let outgoing = self.internal.outgoing.report(now);
         let in_state = |state| outgoing.iter().filter(|queue| queue.state == state).count() as u64;
         BridgeSnapshot {
@@ -237,6 +234,23 @@ impl BridgeView {
             }),
             store: self.store.condition(),
         }
+    }
+
+    /// Returns the routes of both directions without their backlogs, so that its cost does not depend on the queues.
+    pub(super) fn route_states(&self) -> Vec<RouteStats> {
+        let active_routes = self.active_routes.now();
+        let mut routes = self.routes(&active_routes, &[], Audience::Anyone);
+        routes.extend(self.return_routes(&active_routes, Audience::Anyone));
+        routes
+    }
+
+    /// Returns why a bridge with these routes is not ready.
+    pub(super) fn not_ready<'a>(&self, routes: impl IntoIterator<Item = &'a RouteStats>) -> Vec<String> {
+        let required = routes.into_iter().filter(|route| route.is_required);
+        let mut reasons: Vec<_> = required.flat_map(|route| route.not_ready.iter().cloned()).collect();
+        reasons.extend(self.store.look_for_file().err().map(|error| error.to_string()));
+        reasons.extend(self.ports.now().closed.clone());
+        reasons
     }
 
     /// Reads the route counters that the released [`BridgeSnapshot`] has no fields for.
@@ -361,7 +375,7 @@ impl BridgeView {
         }
     }
 
-    fn connector_figures(&self, active_routes: &ActiveRoutes, audience: Audience) -> Vec<ConnectorStats> {
+    pub(super) fn connector_figures(&self, active_routes: &ActiveRoutes, audience: Audience) -> Vec<ConnectorStats> {
         let mut connections = active_routes.connections();
         connections.sort_by_key(|(name, _)| *name);
         let figures = connections.iter().map(|(name, status)| {

@@ -1,6 +1,6 @@
 //! Makes one problem of all symptoms of one cause.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
@@ -31,6 +31,9 @@ const SENDERS_KEEP: &str = "senders keep new messages";
 /// Extends a remedy when a queue has filled up, which also makes the log repeat the problem at once.
 const RAISE_QUOTA: &str = "raise from.quota to accept more meanwhile";
 
+/// The key of the problem that the senders share whose acknowledgments wait.
+const SENDERS: &str = "senders";
+
 /// Lists the problems, those that block messages first.
 pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
     let mut problems = Vec::new();
@@ -43,10 +46,7 @@ pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
     problems.extend(seen.stranded_by.as_ref().and_then(|error| stranded(error, seen)));
     problems.extend(routes(seen));
     problems.extend(seen.stalls.iter().map(|(awaited, routes)| stalls::problem(*awaited, routes, &seen.takeovers)));
-    let destinations = seen.destinations.iter();
-    let destinations = destinations.filter(|it| !it.fault.as_ref().is_some_and(|why| follows_from_store(why, seen)));
-    let by_cause = grouped(destinations, destination_key);
-    problems.extend(by_cause.into_iter().filter_map(|(key, faults)| destination(&key, &faults, seen)));
+    problems.extend(destinations(seen));
     problems.extend(silence::problem(seen));
     problems.extend(seen.directory.as_ref().map(|fault| directory(fault, seen.audience)));
     problems.extend(turned_away::problems(seen));
@@ -228,7 +228,7 @@ fn explains(destination: &DestinationFault, fault: &RouteFault) -> bool {
         || fault.destination.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(&destination.queue.destination));
     match fault.fault.kind() {
         FaultKind::Machine => {
-            is_its_destination() || unreachable_machine(&fault.fault) == Some(&destination_key(destination))
+            is_its_destination() || unreachable_machine(&fault.fault) == Some(destination_key(destination))
         }
         FaultKind::Destination => is_its_destination(),
         _ => false,
@@ -240,9 +240,26 @@ fn unreachable_machine(fault: &Fault) -> Option<&String> {
     (fault.kind() == FaultKind::Machine).then(|| &fault.redacted().cause)
 }
 
-fn destination_key(fault: &DestinationFault) -> String {
+fn destination_key(fault: &DestinationFault) -> &String {
     let shared = fault.fault.as_ref().filter(|_| !fault.is_former).and_then(unreachable_machine);
-    shared.unwrap_or(&fault.queue.destination).clone()
+    shared.unwrap_or(&fault.queue.destination)
+}
+
+/// Returns a problem for each machine or queue that messages wait for, and one for all that only acknowledgments of
+/// transactional messages wait for.
+fn destinations(seen: &Observations) -> impl Iterator<Item = Problem> {
+    let of_queues = seen.destinations.iter().filter(|it| !it.is_order_queue).map(destination_key);
+    let of_routes = seen.routes.iter().filter_map(|route| unreachable_machine(&route.fault));
+    let with_messages: HashSet<_> = of_queues.chain(of_routes).collect();
+    let is_own = |it: &&DestinationFault| {
+        let is_purged = it.is_order_queue && it.queue.queue_messages == 0;
+        !it.fault.as_ref().is_some_and(|why| follows_from_store(why, seen))
+            && (!is_purged || with_messages.contains(destination_key(it)))
+    };
+    let groups = grouped(seen.destinations.iter().filter(is_own), |fault| {
+        with_messages.get(destination_key(fault)).map_or(SENDERS, |key| key.as_str()).to_owned()
+    });
+    groups.into_iter().filter_map(|(key, faults)| destination(&key, &faults, seen))
 }
 
 fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> Option<Problem> {
@@ -266,9 +283,16 @@ fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> 
             "check that the machine can reach this bridge on TCP port 1801, and that its queue exists and is transactional",
         ),
     });
-    let Diagnosis { cause, mut remedy, .. } = Diagnosis::of(&fault, seen.audience);
+    let Diagnosis { mut cause, mut remedy, .. } = Diagnosis::of(&fault, seen.audience);
     let mut replay = Vec::new();
-    if *is_former {
+    if key == SENDERS && faults.len() > 1 {
+        let senders = "senders of transactional messages do not take their acknowledgments";
+        cause = format!("{senders}, such as {}: {cause}", queue.destination);
+        // It names no machine, because the log repeats a problem whose remedy changes.
+        "start the machines that mqbridge status lists under destinations, and let the bridge reach them on TCP port \
+         1801; list those behind a proxy in the directory; if one is gone for good, purge its queue"
+            .clone_into(&mut remedy);
+    } else if *is_former {
         "its route now has another to.queue; replay the messages to send them there".clone_into(&mut remedy);
         replay.extend(seen.replay.get(&queue.queue).cloned());
     } else if queue.reason.is_some() {

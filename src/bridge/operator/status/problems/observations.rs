@@ -16,9 +16,9 @@ use crate::bridge::operator::status::report::{ConnectorStatus, DirectoryStatus, 
 use crate::bridge::operator::status::route_health::{Obstacle, RouteHealth};
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::return_entry::routes_to;
-use crate::bridge::services::queue_names::{FAILED, PREFIX};
+use crate::bridge::services::queue_names::FAILED;
 use crate::bridge::tracking::queues::outgoing::stall::Stall;
-use crate::bridge::tracking::queues::outgoing::status::{OutgoingStatus, Silence};
+use crate::bridge::tracking::queues::outgoing::status::{OutgoingStatus, Silence, TroubledQueue};
 use crate::config::{Acknowledge, Destination};
 use crate::mqqb::Moment;
 use crate::net::TurnedAway;
@@ -56,9 +56,9 @@ pub(super) struct Observations {
     pub(super) directory: Option<Fault>,
     pub(super) reload: Option<ReloadFailure>,
     pub(super) refusals: Vec<RefusalGroup>,
-    /// The queues that have messages.
+    /// The queues that have messages. Outgoing ones may be left out.
     pub(super) queues: Vec<QueueStatus>,
-    /// The commands that replay those queues, by their names.
+    /// The commands that replay those queues and former destinations, by queue.
     pub(super) replay: BTreeMap<String, String>,
     /// The commands that replay the failed messages of one route, for the running routes that have refused some.
     pub(super) route_replay: BTreeMap<String, String>,
@@ -118,6 +118,8 @@ pub(super) struct DestinationFault {
     pub(super) is_former: bool,
     /// The routes that send there.
     pub(super) routes: Vec<String>,
+    /// Whether it is a sender's queue for order and final acknowledgments.
+    pub(super) is_order_queue: bool,
 }
 
 impl BridgeView {
@@ -142,6 +144,9 @@ impl BridgeView {
             }
         }
         let queues = self.occupied_queues();
+        let former = destinations.iter().filter(|fault| fault.is_former).map(|fault| &fault.queue.queue);
+        let replayable = queues.iter().map(|queue| &queue.name).chain(former);
+        let replay = replayable.map(|queue| (queue.clone(), self.replay_command(queue))).collect();
         let refusals = self.open_refusals();
         let seen = Observations {
             now,
@@ -168,7 +173,7 @@ impl BridgeView {
             reload,
             route_replay: refusals.iter().filter_map(|group| self.route_replay(&group.route, &active)).collect(),
             refusals,
-            replay: queues.iter().map(|queue| (queue.name.clone(), self.replay_command(&queue.name))).collect(),
+            replay,
             queues,
             ..Observations::default()
         };
@@ -247,9 +252,7 @@ impl BridgeView {
     }
 
     fn destination_faults(&self, active: &ActiveRoutes) -> Vec<DestinationFault> {
-        let mut stalls: BTreeMap<_, _> = self.internal.outgoing.sample_stalls().into_iter().collect();
-        stalls.retain(|_, stall| stall.duration >= STALL_THRESHOLD);
-        let troubled = self.internal.outgoing.report_failing(self.clock.unix_now(), |name| stalls.contains_key(name));
+        let troubled = self.internal.outgoing.troubled(self.clock.unix_now(), STALL_THRESHOLD);
         if troubled.is_empty() {
             return Vec::new();
         }
@@ -259,18 +262,23 @@ impl BridgeView {
                 by_destination.entry(name.to_string().to_lowercase()).or_default().push(config.name.clone());
             }
         }
-        let fault = |(queue, fault): (OutgoingStatus, _)| {
-            let mut routes = by_destination.get(&queue.destination.to_lowercase()).cloned().unwrap_or_default();
-            // This only refines the report. A store that can't be read is a problem of its own.
-            let name = format!("{PREFIX}{}", queue.destination);
-            let read = || self.store.read_for_report(move |store| first_route(store, &name))?;
-            let sender = routes.is_empty().then(read).flatten();
-            let is_former = sender.as_ref().is_some_and(|it| by_destination.values().any(|names| names.contains(it)));
-            // A `{reply_to}` route has no fixed destination.
-            routes.extend(sender.filter(|_| !is_former));
-            DestinationFault { stall: stalls.get(&queue.destination).copied(), is_former, routes, queue, fault }
+        let with_routes = |TroubledQueue { status: queue, fault, stall, is_order_queue }| {
+            let routes = by_destination.get(&queue.destination.to_lowercase()).cloned().unwrap_or_default();
+            let is_order_queue = is_order_queue && routes.is_empty();
+            DestinationFault { queue, fault, stall, is_former: false, routes, is_order_queue }
         };
-        troubled.into_iter().map(fault).collect()
+        let mut faults: Vec<_> = troubled.into_iter().map(with_routes).collect();
+        let unnamed: Vec<_> = faults.iter_mut().filter(|it| it.routes.is_empty() && !it.is_order_queue).collect();
+        let names = unnamed.iter().map(|fault| fault.queue.queue.clone());
+        let reads = names.map(|name| move |store: &Store| first_route(store, &name)).collect();
+        let with_fixed_destination: HashSet<_> = by_destination.values().flatten().collect();
+        // This only refines the report. A store that can't be read is a problem of its own.
+        for (fault, sender) in unnamed.into_iter().zip(self.store.read_all_for_report(reads)) {
+            fault.is_former = sender.as_ref().is_some_and(|route| with_fixed_destination.contains(route));
+            // A `{reply_to}` route has no fixed destination.
+            fault.routes.extend(sender.filter(|_| !fault.is_former));
+        }
+        faults
     }
 
     fn silences(&self, active: &ActiveRoutes) -> Vec<(Silence, Vec<String>)> {
@@ -283,11 +291,11 @@ impl BridgeView {
 
     fn occupied_queues(&self) -> Vec<QueueStatus> {
         let status = |(name, queue): (String, _)| {
-            let depth = self.store.depth(queue);
-            let kind = QueueKind::of(&name, &self.internal.admission).word().to_owned();
-            QueueStatus { name, kind, messages: depth.messages, bytes: depth.bytes, oldest_age_s: None }
+            let kind = Some(QueueKind::of(&name, &self.internal.admission)).filter(|it| *it != QueueKind::Outgoing)?;
+            let (depth, kind) = (self.store.depth(queue), kind.word().to_owned());
+            Some(QueueStatus { name, kind, messages: depth.messages, bytes: depth.bytes, oldest_age_s: None })
         };
-        self.store.occupied_queues().into_iter().map(status).collect()
+        self.store.occupied_queues().into_iter().filter_map(status).collect()
     }
 }
 

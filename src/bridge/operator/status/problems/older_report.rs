@@ -5,6 +5,7 @@ use connector_api::{Fault, FaultKind};
 use super::observations::{ConnectorFault, DestinationFault, Observations, RouteFault, WaitingPlace, unreachable};
 use crate::bridge::operator::status::report::{ConnectorStatus, StatusReport};
 use crate::bridge::operator::status::route_health::Obstacle;
+use crate::bridge::services::peers::order_queue::is_order_queue;
 
 impl Observations {
     /// Reads the report of a bridge that lists no problems itself. It has only the texts of the faults.
@@ -36,7 +37,8 @@ impl Observations {
         let failing = report.outgoing.iter().filter(|queue| queue.state == "failing").cloned();
         let failing = failing.map(|queue| {
             let fault = queue.reason.as_ref().map(|reason| Fault::plain(FaultKind::Machine, reason));
-            DestinationFault { queue, fault, stall: None, is_former: false, routes: Vec::new() }
+            let is_order_queue = queue.destination.parse().is_ok_and(|name| is_order_queue(&name));
+            DestinationFault { queue, fault, stall: None, is_former: false, routes: Vec::new(), is_order_queue }
         });
         Self {
             process: report.not_ready.iter().filter(|reason| !reason.starts_with("route ")).cloned().collect(),

@@ -1,5 +1,6 @@
 //! The problem of destinations that do not say whether their queues take messages.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use super::Problem;
@@ -14,7 +15,8 @@ const MAX_COMMANDS: usize = 10;
 
 pub(super) fn problem(seen: &Observations) -> Option<Problem> {
     // A machine that is down can't answer, and has a problem of its own.
-    let is_failing = |silence: &Silence| seen.destinations.iter().any(|it| it.queue.destination == silence.destination);
+    let failing: HashSet<_> = seen.destinations.iter().map(|it| &it.queue.destination).collect();
+    let is_failing = |silence: &Silence| failing.contains(&silence.destination);
     let silent: Vec<_> = seen.silences.iter().filter(|(it, _)| it.duration >= THRESHOLD && !is_failing(it)).collect();
     let (longest, _) = silent.iter().max_by_key(|(silence, _)| silence.duration)?;
     let address = longest.answer_address.as_ref().map_or_default(|address| format!(" at {address}"));

@@ -117,6 +117,37 @@ fn symptoms_of_one_cause_are_one_problem() {
 }
 
 #[test]
+fn senders_whose_acknowledgments_wait_share_a_problem_unless_messages_wait_for_their_machine() {
+    let order_queue = |number: u32| format!(r"PRIVATE=0000000{number}-0000-0000-0000-000000000000\00000004");
+    let faults = ["1", "2", "3", "4", "5"].map(|it| machine_off(it, &format!("10.0.0.{it}:1801")));
+    let of_senders = |count| (1..=count).map(|number| outgoing(&order_queue(number), &number.to_string()));
+    let mut queues: Vec<_> = of_senders(5).chain([outgoing("win03", "3")]).collect();
+    queues[4]["queue_messages"] = 0.into();
+    let many = with_faults(seen(&json!({ "outgoing": queues, "return_routes": [failing("f", "up", "4")] })), &faults);
+    let (first, fourth) = (order_queue(1), order_queue(4));
+    assert_eq!(
+        lines(&many),
+        [
+            "2 destinations are failing, 6 messages waiting: cannot connect to 10.0.0.3:1801".to_owned(),
+            format!(
+                "destination {fourth} is failing, 3 messages waiting, more of route f in the broker: cannot connect to \
+                 10.0.0.4:1801"
+            ),
+            format!(
+                "2 destinations are failing, 6 messages waiting: senders of transactional messages do not take their \
+                 acknowledgments, such as {first}: cannot connect to 10.0.0.1:1801"
+            ),
+        ]
+        .map(|text| format!("destination-failing: {text}"))
+    );
+    let one = with_faults(seen(&json!({ "outgoing": of_senders(1).collect::<Vec<_>>() })), &faults);
+    let text = format!("destination {first} is failing, 3 messages waiting: cannot connect to 10.0.0.1:1801");
+    assert_eq!(grouping::problems(&one)[0].text, text);
+    assert!(grouping::problems(&many)[2].sentence().ends_with("if one is gone for good, purge its queue"));
+    assert_eq!(grouping::problems(&one)[0].facts.key, grouping::problems(&many)[2].facts.key);
+}
+
+#[test]
 fn a_failing_destination_that_stalls_is_the_same_problem() {
     let mut seen = seen(&json!({ "outgoing": [outgoing("win01", "refused")] }));
     let before = grouping::problems(&seen).remove(0);

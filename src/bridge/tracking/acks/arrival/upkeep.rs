@@ -46,7 +46,7 @@ impl ArrivalChecks {
                 let sent = queue.sent_queue.get().copied().filter(|_| !queue.copies().is_empty())?;
                 Some((queue, sent))
             };
-            let queues: Vec<_> = self.outgoing.all().into_iter().filter_map(with_copies).collect();
+            let queues: Vec<_> = self.outgoing.with_sent_queue().into_iter().filter_map(with_copies).collect();
             if clock.now() >= next_tick {
                 // All at the same moment, so that a slow disk does not shorten the time between two ticks of a queue.
                 let tick = |(queue, sent): &(Arc<_>, _)| self.tick(queue, *sent, queues.len() > MAX_DESTINATIONS);

@@ -62,6 +62,8 @@ const MAX_ACK_QUEUES: usize = 1_000;
 /// The limit on queues for order acknowledgments to machines that send transactional messages.
 const MAX_ORDER_QUEUES: usize = 9_000;
 
+const PROBES_PER_SECOND: usize = 500;
+
 /// Why an outgoing queue is requested, which selects the limit that applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueuePurpose {
@@ -274,6 +276,7 @@ impl OutgoingQueues {
         let item = TransferItem { position, is_repeat: false, companions: Vec::new() };
         self.0.services.store.move_one(sent, sent, item, Reason::Set(why), u64::MAX).await?;
         queue.may_have_refused.store(true, Ordering::SeqCst);
+        queue.progress.notify_one();
         Ok(())
     }
 
@@ -368,12 +371,20 @@ impl OutgoingQueues {
         Some(OutgoingQueueGuard(queue))
     }
 
-    /// Takes and releases the locks that every message needs, so that a liveness check blocks if they are deadlocked.
-    pub(crate) fn probe_locks(&self) {
-        let queues = self.all();
-        for queue in queues {
-            queue.state.get();
+    /// Takes and releases the locks that every message needs, so that a liveness check blocks if they are deadlocked,
+    /// and samples stalls. Called every second. Thousands of queues take turns.
+    pub(crate) fn probe(&self) {
+        let due: Vec<_> = {
+            let queues = &self.locked().by_number;
+            let turns = queues.len().div_ceil(PROBES_PER_SECOND).max(1) as u64;
+            let second = self.0.services.clock.now().since_start().as_secs();
+            let due = queues.iter().filter(|(number, _)| u64::from(**number) % turns == second % turns);
+            due.map(|(_, queue)| Arc::clone(queue)).collect()
+        };
+        for queue in due {
+            queue.state.is_failing();
             drop(queue.sequence());
+            self.sample(&queue);
         }
     }
 
@@ -399,6 +410,11 @@ impl OutgoingQueues {
 
     pub(crate) fn all(&self) -> Vec<Arc<OutgoingQueue>> {
         self.locked().by_name.values().cloned().collect()
+    }
+
+    /// Returns the queues that keep sent messages. Those for acknowledgments never do.
+    pub(crate) fn with_sent_queue(&self) -> Vec<Arc<OutgoingQueue>> {
+        self.locked().by_name.values().filter(|queue| queue.sent_queue.get().is_some()).cloned().collect()
     }
 
     fn locked(&self) -> MutexGuard<'_, QueueIndex> {

@@ -73,13 +73,15 @@ impl OutgoingQueues {
     /// Samples all queues, from memory. Returns the destinations that have messages waiting, however briefly.
     pub(crate) fn sample_stalls(&self) -> Vec<(String, Stall)> {
         let queues = self.all();
-        queues.iter().filter_map(|queue| self.sample(queue).map(|stall| (queue.name.to_string(), stall))).collect()
+        let named = |queue: &OutgoingQueue| self.sample(queue).map(|it| (queue.state.destination().to_owned(), it));
+        queues.iter().filter_map(|queue| named(queue)).collect()
     }
 
-    fn sample(&self, queue: &OutgoingQueue) -> Option<Stall> {
+    pub(super) fn sample(&self, queue: &OutgoingQueue) -> Option<Stall> {
         let waits_for_tracker = queue.waits_for_tracker.load(Ordering::Relaxed);
+        let is_stranded = queue.stranded_by().is_some();
         // Stranded messages are a problem of their own, and no acknowledgment is due for them.
-        let has_only_stranded = !waits_for_tracker && !queue.is_awaiting_destination() && queue.stranded_by().is_some();
+        let has_only_stranded = is_stranded && !waits_for_tracker && !queue.is_awaiting_destination();
         // The counters are read under the lock, so that concurrent samples apply in order.
         let mut timer = queue.stall.lock().unwrap_or_else(PoisonError::into_inner);
         let counts = StallSample {

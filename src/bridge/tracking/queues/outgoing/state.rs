@@ -60,6 +60,15 @@ impl State {
         Self { queue, now: Mutex::default(), fault: Mutex::default(), announced: AtomicBool::new(false) }
     }
 
+    /// Returns the destination's format name, which is costly to format.
+    pub(crate) fn destination(&self) -> &str {
+        &self.queue
+    }
+
+    pub(crate) fn is_failing(&self) -> bool {
+        matches!(*self.now.lock().unwrap_or_else(PoisonError::into_inner), OutgoingState::Failing { .. })
+    }
+
     pub(crate) fn get(&self) -> OutgoingState {
         self.now.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

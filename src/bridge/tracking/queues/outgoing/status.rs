@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::OutgoingQueues;
 use super::queue::OutgoingQueue;
+use super::stall::Stall;
 use super::state::OutgoingState;
 use crate::bridge::services::peers::order_queue::is_order_queue;
 use crate::bridge::services::queue_names::PREFIX;
@@ -67,6 +68,16 @@ pub(crate) struct Silence {
     pub(crate) answer_address: Option<String>,
 }
 
+/// An outgoing queue that is failing or stalled.
+#[derive(Debug)]
+pub(crate) struct TroubledQueue {
+    /// Without the age of its messages.
+    pub(crate) status: OutgoingStatus,
+    pub(crate) fault: Option<Fault>,
+    pub(crate) stall: Option<Stall>,
+    pub(crate) is_order_queue: bool,
+}
+
 impl OutgoingQueues {
     pub(crate) fn silences(&self) -> Vec<Silence> {
         let silence = |queue: Arc<OutgoingQueue>| {
@@ -80,7 +91,7 @@ impl OutgoingQueues {
                 answer_address: copies.answer_address.clone(),
             })
         };
-        self.all().into_iter().filter_map(silence).collect()
+        self.with_sent_queue().into_iter().filter_map(silence).collect()
     }
 
     /// Returns the status of each outgoing queue, sorted by destination.
@@ -90,27 +101,29 @@ impl OutgoingQueues {
         report
     }
 
-    /// Like `report`, for the queues that are failing or that `also` selects by destination. Adds the faults.
-    pub(crate) fn report_failing(&self, now: u64, also: impl Fn(&str) -> bool) -> Vec<(OutgoingStatus, Option<Fault>)> {
-        let mut queues = self.all();
-        queues.retain(|queue| {
-            matches!(queue.state.get(), OutgoingState::Failing { .. }) || also(&queue.name.to_string())
-        });
-        let with_fault = |(status, queue): (OutgoingStatus, Arc<OutgoingQueue>)| {
+    /// Returns the queues that are failing or have been stalled for `threshold`, sorted by destination. It reads only
+    /// memory.
+    pub(crate) fn troubled(&self, now: u64, threshold: Duration) -> Vec<TroubledQueue> {
+        let troubled = |queue: Arc<OutgoingQueue>| {
+            let stall = self.sample(&queue).filter(|stall| stall.duration >= threshold);
+            if stall.is_none() && !queue.state.is_failing() {
+                return None;
+            }
+            let status = self.status_of(&queue, self.0.services.store.depth(queue.id), None, now);
+            // The queue may have recovered meanwhile.
             let fault = queue.state.last_fault().filter(|_| status.reason.is_some());
-            (status, fault)
+            let is_order_queue = is_order_queue(&queue.name);
+            (fault.is_some() || stall.is_some()).then_some(TroubledQueue { status, fault, stall, is_order_queue })
         };
-        let mut report: Vec<_> = self.statuses(&queues, now).into_iter().zip(queues).map(with_fault).collect();
-        // A queue may have recovered meanwhile.
-        report.retain(|(queue, fault)| fault.is_some() || also(&queue.destination));
-        report.sort_by_cached_key(|(queue, _)| queue.destination.to_lowercase());
-        report
+        let mut queues: Vec<_> = self.all().into_iter().filter_map(troubled).collect();
+        queues.sort_by_cached_key(|queue| queue.status.destination.to_lowercase());
+        queues
     }
 
     /// Returns the format names of the failing queues in lower case, without reading the store.
     pub(crate) fn failing_destinations(&self) -> HashSet<String> {
-        let failing = self.all().into_iter().filter(|queue| matches!(queue.state.get(), OutgoingState::Failing { .. }));
-        failing.map(|queue| queue.name.to_string().to_lowercase()).collect()
+        let failing = self.all().into_iter().filter(|queue| queue.state.is_failing());
+        failing.map(|queue| queue.state.destination().to_lowercase()).collect()
     }
 
     /// Returns why undeliverable messages can't leave their queues, if there are any.
@@ -145,8 +158,8 @@ impl OutgoingQueues {
             unacknowledged_messages: sequence.unacknowledged() as u64,
             final_acks_awaited: kept.unwrap_or(0),
             next_resend_s: resend_in,
-            queue: format!("{PREFIX}{}", queue.name),
-            destination: queue.name.to_string(),
+            queue: [PREFIX, queue.state.destination()].concat(),
+            destination: queue.state.destination().to_owned(),
             state: state.word().to_owned(),
             reason,
             failing_for_s: since.map(|since| now.saturating_sub(since)),
