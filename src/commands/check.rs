@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use connector_api::{BrokerEntity, Connector, InletError};
+use connector_api::{BrokerEntity, Connector, FaultKind, InletError};
 use serde_json::{Map, Value, json};
 
 use self::overview::Promises;
@@ -316,7 +316,8 @@ async fn broker_problems(
     }
     broker_problems.extend(connector.unfit(&sources(config, name), timeout).await.unwrap_or_else(|why| vec![why]));
     broker_problems.extend(ledger_problems(connector, config, name, timeout).await);
-    broker_problems.extend(connector.unwritable(&addresses(config, name), timeout).await.unwrap_or_else(|why| vec![why]));
+    broker_problems
+        .extend(connector.unwritable(&addresses(config, name), timeout).await.unwrap_or_else(|why| vec![why]));
     Ok((broker_problems, connector.why_unchecked(timeout).await?))
 }
 
@@ -329,7 +330,7 @@ async fn ledger_problems(connector: &dyn Connector, config: &Settings, name: &st
             && connector
                 .missing(&[BrokerEntity::Queue(ledger.to_owned())], timeout)
                 .await
-                .is_ok_and(|it| !it.is_empty())
+                .is_ok_and(|it| it.iter().any(|why| connector.fault(why).kind() != FaultKind::Connection))
         {
             continue;
         }

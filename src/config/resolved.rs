@@ -17,9 +17,14 @@ impl Route {
     pub(crate) const fn unroutable_policy(&self, options: &RouteOptions) -> UnroutablePolicy<'_> {
         match &self.unroutable {
             _ if options.drop_unroutable => UnroutablePolicy::Drop,
-            Unroutable::Retry => UnroutablePolicy::Retry,
+            Unroutable::Retry | Unroutable::RetryUntilOthersPass => UnroutablePolicy::Retry,
             Unroutable::SetAside(place) => UnroutablePolicy::SetAside(place),
         }
+    }
+
+    /// Returns whether [`UnroutablePolicy::Retry`] ends, with a failure, once the broker takes other routing keys.
+    pub(crate) fn fails_unbound_keys(&self) -> bool {
+        self.unroutable == Unroutable::RetryUntilOthersPass
     }
 
     /// Returns where a message goes that has expired or that `to.extension_policy` dead-letters.

@@ -62,7 +62,7 @@ impl Route {
     /// Returns the exchanges that `[on_failure]` names.
     pub(crate) fn refusal_exchanges(&self) -> impl Iterator<Item = &str> {
         let unroutable = match &self.unroutable {
-            Unroutable::Retry => None,
+            Unroutable::Retry | Unroutable::RetryUntilOthersPass => None,
             Unroutable::SetAside(place) => Some(place),
         };
         std::iter::once(&self.refused).chain(unroutable).filter_map(|place| match place {
@@ -293,6 +293,9 @@ impl FailureDestination {
 pub enum Unroutable {
     /// The route waits and retries, so no message is lost or overtaken.
     Retry,
+    /// The route retries, but the message fails once the broker takes other routing keys. This is the default for a key
+    /// that depends on the message.
+    RetryUntilOthersPass,
     /// The message is set aside and the next one proceeds.
     SetAside(FailureDestination),
 }
@@ -406,9 +409,9 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
             check_combinations(root, from, to, &properties);
         }
         let is_confirmed = from.as_ref().is_some_and(|from| from.acknowledge == Acknowledge::Confirmed);
-        let is_for_replies = to.as_ref().is_some_and(|to| to.routing_key.is_reply_to());
+        let routing_key = to.as_ref().map(|to| &to.routing_key);
         let (refused, unroutable, drop_unroutable) =
-            read_on_failure(&root.section("on_failure"), is_confirmed, is_for_replies, shared);
+            read_on_failure(&root.section("on_failure"), is_confirmed, routing_key, shared);
         let options = RouteOptions {
             drop_unroutable,
             transactional_order,
@@ -718,9 +721,10 @@ fn read_reseal(security: &Section<'_>, mode: SecurityMode, surroundings: RouteCo
 fn read_on_failure(
     section: &Section<'_>,
     is_confirmed: bool,
-    is_for_replies: bool,
+    routing_key: Option<&RoutingKeyTemplate>,
     shared: Shared,
 ) -> (FailureDestination, Unroutable, bool) {
+    let is_for_replies = routing_key.is_some_and(RoutingKeyTemplate::is_reply_to);
     let refused = section.text("refused");
     let refused = refused.and_then(|text| section.parsed("refused", &text, |text| aside(text, "")));
     let unroutable = section.text("unroutable");
@@ -758,8 +762,13 @@ fn read_on_failure(
     section.finish();
     let refused = refused.map(|refused| refused.value).or_else(|| shared.refused());
     let refused = refused.unwrap_or_else(|| FailureDestination::SubQueue(FailureDestination::FAILED.to_owned()));
-    let default =
-        if is_confirmed || is_for_replies { Unroutable::SetAside(refused.clone()) } else { Unroutable::Retry };
+    let default = if is_confirmed || is_for_replies {
+        Unroutable::SetAside(refused.clone())
+    } else if routing_key.is_some_and(RoutingKeyTemplate::depends_on_message) {
+        Unroutable::RetryUntilOthersPass
+    } else {
+        Unroutable::Retry
+    };
     (refused, unroutable.map_or(default, |unroutable| unroutable.value), drops)
 }
 

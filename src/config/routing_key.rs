@@ -94,6 +94,15 @@ impl RoutingKeyTemplate {
         (self.fixed().is_none() && !self.is_reply_to()).then(|| self.render_with_class("x", |_| "x".to_owned()))
     }
 
+    /// Returns whether the sender of a message decides a part of the key.
+    pub(crate) fn depends_on_message(&self) -> bool {
+        self.0.iter().any(|part| match part {
+            TemplatePart::Value(placeholder) => *placeholder != Placeholder::Queue,
+            TemplatePart::BodyClass => true,
+            TemplatePart::Text(_) | TemplatePart::ReplyTo => false,
+        })
+    }
+
     pub(crate) fn has_body_class(&self) -> bool {
         self.0.contains(&TemplatePart::BodyClass)
     }

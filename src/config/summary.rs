@@ -252,6 +252,7 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
     writeln!(f, "  {effect} a message {}", from.acknowledge.when())?;
     let unroutable = match route.unroutable_policy(options) {
         UnroutablePolicy::Drop => "dropped".to_owned(),
+        UnroutablePolicy::Retry if route.fails_unbound_keys() => "tried again until other keys pass".to_owned(),
         UnroutablePolicy::Retry => "tried again".to_owned(),
         UnroutablePolicy::SetAside(aside) => place(aside),
     };

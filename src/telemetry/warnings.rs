@@ -149,6 +149,8 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("message_refused", Loss::Nothing, IN_SENTENCE),
     ("message_set_aside", Loss::Nothing, REPLAY),
     ("messages_not_written", Loss::Nothing, CHECK_DISK),
+    ("messages_overtaken", Loss::Nothing,
+        "tell the queue's consumer, if the order matters; on_failure.unroutable = \"retry\" rules this out"),
     ("messages_sent_again", Loss::Nothing,
         "if this recurs, check that the destination can reach the bridge on TCP port 1801, and that its queue exists \
          and is transactional"),

@@ -36,6 +36,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("crash_detected", "tests/e2e/drill/own_faults.rs"),
     ("management_incomplete", "tests/bridge/management.rs"),
     ("order_limits_rate", "tests/bridge/management.rs"),
+    ("messages_overtaken", "tests/bridge/queues/unbound_keys.rs"),
     ("problem_opened", "tests/logging/volume.rs"),
     ("problem_continues", "tests/logging/volume.rs"),
     ("problem_closed", "tests/logging/volume.rs"),

@@ -223,7 +223,7 @@ async fn connect(
     let broker = &settings.broker;
     let name = match purpose {
         ConnectionPurpose::Publishing => broker.connection_name.clone(),
-        ConnectionPurpose::Consuming | ConnectionPurpose::Reading(_) | ConnectionPurpose::Probing => {
+        ConnectionPurpose::Consuming | ConnectionPurpose::Reading | ConnectionPurpose::Probing => {
             format!("{} ({})", broker.connection_name, purpose.word())
         }
     };

@@ -51,7 +51,7 @@ impl OutletOpener {
                 declarations.declare(route, &link, Usage::Publishing).await?;
             }
             if self.pool.routes.is_isolated(route)
-                && let Some((link, own)) = self.pool.own_connection(route).await
+                && let Some((link, own)) = self.pool.own_connection(route, &link).await
                 && let opened @ (Ok(_) | Err(OpenError::Unanswered(_))) = self.open_on(&link, route, Some(own)).await
             {
                 return opened;

@@ -147,11 +147,14 @@ impl ConnectionPool {
         }
     }
 
-    /// Opens a connection for one route. Returns `None` if the broker or the pool permits no further one.
+    /// Opens a connection for one route, beginning with the node of `shared`. Returns `None` if the broker or the pool
+    /// permits no further one.
     pub(crate) async fn own_connection(
         self: &Arc<Self>,
         route: &str,
+        shared: &BrokerConnection,
     ) -> Option<(Arc<BrokerConnection>, OwnConnection)> {
+        let node = self.settings.broker.uris.current().uris.iter().position(|uri| uri.to_string() == shared.peer);
         let own = {
             let mut state = self.state();
             if state.further.range(FIRST_OWN..).count() >= MAX_OWN_CONNECTIONS {
@@ -159,7 +162,7 @@ impl ConnectionPool {
             }
             state.next_own += 1;
             let number = state.next_own;
-            let lane = self.add_lane(&mut state, number, &format!("for route {route}"));
+            let lane = self.add_lane(&mut state, number, &format!("for route {route}"), node.unwrap_or(0));
             OwnConnection { lane, pool: Arc::downgrade(self), number }
         };
         let link = timeout(EXTRA_CONNECTION_TIMEOUT, own.lane.link_or_failure()).await.ok()??;
@@ -191,12 +194,18 @@ impl ConnectionPool {
         if let Some(lane) = if number == 0 { Some(&state.first) } else { state.further.get(&number) } {
             return Arc::clone(lane);
         }
-        self.add_lane(&mut state, number, &(number + 1).to_string())
+        self.add_lane(&mut state, number, &(number + 1).to_string(), self.settings.first_uri)
     }
 
     /// `suffix` ends the connection's name, so that operators can tell the connections apart.
-    fn add_lane(&self, state: &mut PoolState, number: usize, suffix: &str) -> Arc<SupervisedConnection> {
-        let mut settings = Settings::clone(&self.settings);
+    fn add_lane(
+        &self,
+        state: &mut PoolState,
+        number: usize,
+        suffix: &str,
+        first_uri: usize,
+    ) -> Arc<SupervisedConnection> {
+        let mut settings = Settings { first_uri, ..Settings::clone(&self.settings) };
         settings.broker.connection_name = format!("{} {suffix}", self.settings.broker.connection_name);
         let lane = Arc::new(SupervisedConnection::new(self.purpose, &Arc::new(settings), number, &self.status));
         if !state.is_closed {

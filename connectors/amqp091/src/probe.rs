@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use connector_api::{BrokerEntity, reconnect};
+use connector_api::{BrokerEntity, Fault, FaultKind, reconnect};
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
@@ -28,7 +28,7 @@ pub(crate) async fn connect(settings: &Settings, limit: Duration) -> Result<Brok
 }
 
 /// Makes one query for each exchange or queue, and returns their findings. One that gets no answer, or makes the broker
-/// close the connection, is a finding too. Fails if the broker answers none.
+/// close the connection, is a finding too.
 pub(crate) async fn each(
     settings: &Settings,
     places: &[BrokerEntity],
@@ -37,18 +37,18 @@ pub(crate) async fn each(
 ) -> Result<Vec<String>, String> {
     let limit = limit / 2;
     let mut link = connect(settings, limit).await?;
-    let (mut findings, mut failures, mut has_answer) = (Vec::new(), 0, false);
+    let (mut findings, mut failures) = (Vec::new(), 0);
     for (index, place) in places.iter().enumerate() {
         let reason = match timeout(limit, query(&link, settings, place)).await {
             Ok(Ok(finding)) => {
                 findings.extend(finding);
-                has_answer = true;
                 continue;
             }
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no answer within {} s", limit.as_secs_f32()),
         };
-        findings.push(format!("{}: cannot check {place}: {reason}", link.peer));
+        let fault = Fault::plain(FaultKind::Connection, format!("{}: cannot check {place}: {reason}", link.peer));
+        findings.push(settings.reporter.report(fault));
         failures += 1;
         let left = places.len() - index - 1;
         if left == 0 || failures == MAX_FAILURES {
@@ -59,5 +59,5 @@ pub(crate) async fn each(
         link = connect(settings, limit).await?;
     }
     link.close(PROBE_CLOSE_LIMIT).await;
-    if has_answer || findings.is_empty() { Ok(findings) } else { Err(findings.join("; ")) }
+    Ok(findings)
 }

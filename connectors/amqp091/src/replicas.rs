@@ -123,7 +123,8 @@ impl ReadingPools {
 
     fn pool(&self, index: usize) -> Arc<ConnectionPool> {
         let mut state = self.state();
-        let new = || Arc::new(ConnectionPool::new(ConnectionPurpose::Reading(index), &self.settings));
+        let settings = || Arc::new(Settings { first_uri: index, ..Settings::clone(&self.settings) });
+        let new = || Arc::new(ConnectionPool::new(ConnectionPurpose::Reading, &settings()));
         let pool = Arc::clone(state.pools.entry(index).or_insert_with(new));
         if state.is_closed {
             pool.stop();

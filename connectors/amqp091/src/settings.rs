@@ -12,8 +12,8 @@ pub(crate) const PROBE_CLOSE_LIMIT: Duration = Duration::from_millis(500);
 pub(crate) enum ConnectionPurpose {
     Publishing,
     Consuming,
-    /// Reading streams. It tries the URI with this index first.
-    Reading(usize),
+    /// Reading streams.
+    Reading,
     Probing,
 }
 
@@ -23,7 +23,7 @@ impl ConnectionPurpose {
         match self {
             Self::Publishing => "publishing",
             Self::Consuming => "consuming",
-            Self::Reading(_) => "reading",
+            Self::Reading => "reading",
             Self::Probing => "probing",
         }
     }
@@ -38,6 +38,8 @@ pub(crate) struct Settings {
     pub(crate) broker: BrokerConfig<Arc<SharedCredentials>>,
     /// Timeout for one attempt to connect and log in, unless the URI sets its own.
     pub(crate) connect_timeout: Duration,
+    /// The index of the URI that a supervised connection tries first.
+    pub(crate) first_uri: usize,
     pub(crate) reporter: Arc<Reporter>,
 }
 
@@ -49,6 +51,6 @@ impl Settings {
         let clock = || UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as i64);
         let reporter = Arc::new(Reporter::new(&name, Arc::clone(&uris), clock));
         let broker = BrokerConfig { uris, tls, heartbeat, confirm_timeout, connection_name };
-        Self { name, broker, connect_timeout, reporter }
+        Self { name, broker, connect_timeout, first_uri: 0, reporter }
     }
 }

@@ -109,10 +109,9 @@ impl Supervisor {
     async fn connect(&self, reason: Option<String>, failures: &mut u32) -> Option<BrokerConnection> {
         self.board.set_status(Status::Connecting { attempt: 0, reason });
         let settings = self.settings.as_ref();
-        let first = if let ConnectionPurpose::Reading(first) = self.purpose { first } else { 0 };
         let open = |uri, credentials: Arc<Credentials>| async move {
             let index = credentials.uris.iter().position(|listed| *listed == uri).unwrap_or(0);
-            let uri = credentials.uris.iter().cycle().nth(first + index).unwrap_or(&uri);
+            let uri = credentials.uris.iter().cycle().nth(settings.first_uri + index).unwrap_or(&uri);
             BrokerConnection::open(uri, settings, self.purpose, settings.connect_timeout).await.map_err(Fault::from)
         };
         tokio::select! {

@@ -166,7 +166,8 @@ pub trait Connector: Send + Sync + fmt::Debug {
 
     /// Connects like [`probe`](Self::probe) and checks that the exchanges and queues exist, without declaring them.
     /// Returns a description of each missing or unusable one, in order. The [fault](Self::fault) behind that of a missing
-    /// one may have the entity as its subject. Fails like `probe`, and if the broker answers for none of them.
+    /// one may have the entity as its subject. One that the broker does not answer for is listed too, and its fault
+    /// has the kind [`FaultKind::Connection`]. Fails like `probe`.
     fn missing<'a>(
         &'a self,
         wanted: &'a [BrokerEntity],

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::queue_names::{FAILED, short_name, system_queue};
 use crate::config::SYSTEM_FILE;
+use crate::mqqb::wire::MessageId;
 use crate::telemetry::text::shell_quoted;
 
 /// Formats `mqbridge queue replay` so that it can be pasted into a shell in any folder. Cheap to clone.
@@ -34,6 +35,12 @@ impl ReplayCommand {
             None => shell_quoted(queue),
         };
         format!("mqbridge queue replay {selection}{}", self.config)
+    }
+
+    /// Returns the command that moves one message to the sub-queue `failed`, from where it can be replayed.
+    pub(crate) fn to_set_aside(&self, queue: &str, failed: &str, id: MessageId) -> String {
+        let [queue, failed, selection] = [queue, failed, &format!("message_id={id}")].map(shell_quoted);
+        format!("mqbridge queue move {queue} {failed} --where {selection}{}", self.config)
     }
 }
 

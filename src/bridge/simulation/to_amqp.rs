@@ -3,6 +3,7 @@
 mod audit;
 mod broker;
 mod node;
+mod unbound_keys;
 
 use std::panic::catch_unwind;
 use std::time::Duration;
@@ -21,6 +22,7 @@ const STEPS_PER_SECOND: u64 = 100;
 const SEEDS: u64 = 100;
 /// Sender 0 is not transactional.
 const SENDERS: u8 = 3;
+const UNBOUND: u64 = 1000;
 const DEFAULTS: Settings = Settings {
     max_in_flight: 64,
     max_read: usize::MAX,
@@ -84,14 +86,18 @@ impl World {
     }
 
     fn send(&mut self, sender: u8, expires: Option<Moment>, flaw: Option<InjectedFailure>) {
-        let id = self.env.audit.messages.len();
-        self.env.audit.messages.push(Record {
-            sender,
-            is_transactional: sender > 0,
-            expires,
-            flaw,
-            ..Record::default()
-        });
+        self.push(Record { sender, expires, flaw, ..Record::default() });
+    }
+
+    /// Keys from [`UNBOUND`] on have no binding.
+    fn send_with_key(&mut self, sender: u8, key: u64) {
+        let flaw = (key >= UNBOUND).then_some(InjectedFailure::UnboundKey);
+        self.push(Record { sender, key, flaw, ..Record::default() });
+    }
+
+    fn push(&mut self, record: Record) {
+        let (id, sender) = (self.env.audit.messages.len(), record.sender);
+        self.env.audit.messages.push(Record { is_transactional: sender > 0, ..record });
         self.nodes[self.sessions[usize::from(sender)]].accept(id, &mut self.env);
     }
 

@@ -27,7 +27,9 @@ pub(super) use self::journal_copy::{JournalCopy, resent};
 pub(super) use self::pulled::{add_pulled_headers, pulled_from};
 pub(super) use self::reply::address_reply;
 pub(super) use self::signed_headers::{Invalidation, why_invalidated};
-pub(super) use self::to_amqp::{DestinationText, QueueTime, example_to_amqp, forwarded, sender_id, time_left};
+pub(super) use self::to_amqp::{
+    DestinationText, QueueTime, example_to_amqp, forwarded, routing_key_of, sender_id, time_left,
+};
 pub use self::to_amqp::{ForwardedBody, ProcessedBody, Untranslatable, to_amqp};
 pub(super) use self::to_msmq::security_header::check_mode;
 pub use self::to_msmq::{ReplyQueueLookup, Translated, TranslationContext, Unsendable, encode, to_msmq};

@@ -346,6 +346,15 @@ fn left(limit: u32, used: Duration) -> Option<u64> {
     Some(u64::try_from(left.as_millis()).unwrap_or(u64::MAX).max(1))
 }
 
+/// Returns a message's routing key, unless that depends on its body or is too long.
+pub(in crate::bridge) fn routing_key_of(message: &UserMessage, route: &RouteEntry) -> Option<String> {
+    if route.config.to.routing_key.has_body_class() {
+        return None;
+    }
+    let label = message.properties.label.as_ref().map(WideText::to_text);
+    routing_key(&PlaceholderValues { message, route, label: label.as_deref(), class: "" }).ok()
+}
+
 fn routing_key(values: &PlaceholderValues<'_>) -> Result<String, Untranslatable> {
     let to = &values.route.config.to;
     let value = |placeholder| values.of(placeholder);

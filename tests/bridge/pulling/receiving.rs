@@ -158,6 +158,23 @@ async fn a_failing_route_pulls_again_after_its_queue_is_purged() {
     assert_eq!(drained(&windows, &setup, &running).await, [2]);
 }
 
+/// Only a later message can show that the broker takes other keys.
+#[tokio::test]
+async fn a_route_goes_on_pulling_behind_a_label_without_a_binding() {
+    let windows = windows();
+    push(&windows, 1..=1);
+    let (name, text) = pulling("orders", "stored", "");
+    let routes = [(name, text.replace("\"x\"", "\"{label}\""))];
+    let setup = setup_with(&machine("win01", "127.0.0.1", windows.mapper_port()), &routes);
+    let unbound = connector_api::Address { exchange: "orders".to_owned(), routing_key: "odd".to_owned() };
+    setup.system.treat(unbound, PublishResponse::Unroutable);
+    let running = setup.start().await;
+    until("a failure", || running.failing().is_some()).await;
+    push(&windows, 2..=2);
+    assert_eq!(drained(&windows, &setup, &running).await, [2]);
+    assert_eq!(running.ordinals(&format!("{LOCAL_QUEUE};failed")), [1]);
+}
+
 /// The history has a limit, and forgets its oldest rows first.
 #[tokio::test]
 async fn a_backlog_does_not_push_other_routes_out_of_the_duplicate_history() {

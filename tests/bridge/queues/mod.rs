@@ -16,6 +16,7 @@ mod refusal_exchange;
 mod refused;
 mod route_model;
 mod set_aside;
+mod unbound_keys;
 mod unreadable;
 
 use test_support::wait::{TIMEOUT, eventually, pass, until};

@@ -40,9 +40,18 @@ impl Call {
 
     /// Encodes a `channel.close` that refuses this method.
     pub fn refuse(&self, code: u16, text: &str) -> Vec<u8> {
+        self.close((20, 40), code, text)
+    }
+
+    fn close(&self, close: Method, code: u16, text: &str) -> Vec<u8> {
         let (class, method) = self.method;
         let place = [class.to_be_bytes(), method.to_be_bytes()].concat();
-        self.answer((20, 40), &[&code.to_be_bytes()[..], &short(text.as_bytes()), &place].concat())
+        self.answer(close, &[&code.to_be_bytes()[..], &short(text.as_bytes()), &place].concat())
+    }
+
+    /// Encodes a `connection.close` that refuses this method.
+    pub fn close_connection(&self, code: u16, text: &str) -> Vec<u8> {
+        Self { channel: 0, ..self.clone() }.close((10, 50), code, text)
     }
 }
 

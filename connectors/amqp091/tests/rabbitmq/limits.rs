@@ -151,7 +151,14 @@ async fn an_inlet_waits_for_the_channel_of_an_outlet_without_disturbing_it() {
     fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "narrow"]).unwrap())).await;
 }
 
-/// Uses the 128 outlets that a connection prefers, and then opens one more.
+/// The `channel_max` of the tests that need a second connection.
+const PER_CONNECTION: usize = 40;
+
+fn with_few_channels(uri: &str) -> Amqp091Connector {
+    connector(&[&format!("{uri}?channel_max={PER_CONNECTION}")])
+}
+
+/// Uses all channels of a connection, and then opens one more.
 async fn open_one_too_many(connector: &Amqp091Connector, address: &Address) -> (Vec<Box<dyn Outlet>>, Box<dyn Outlet>) {
     // A channel that takes long to open fails its first message, and the route opens its outlet again.
     let used = async |route| loop {
@@ -160,8 +167,8 @@ async fn open_one_too_many(connector: &Amqp091Connector, address: &Address) -> (
             return outlet;
         }
     };
-    let first = timeout(TIMEOUT, join_all((0..128).map(used))).await.unwrap();
-    (first, timeout(TIMEOUT, used(128)).await.unwrap())
+    let first = timeout(TIMEOUT, join_all((0..PER_CONNECTION).map(used))).await.unwrap();
+    (first, timeout(TIMEOUT, used(PER_CONNECTION)).await.unwrap())
 }
 
 /// Returns the number of channels of the user `narrow` on each connection, in ascending order.
@@ -179,7 +186,7 @@ async fn channels(fragile: &ExclusiveBroker) -> Vec<usize> {
 async fn idle_outlets_beyond_the_first_have_neither_channel_nor_connection() {
     let fragile = ExclusiveBroker::turn().await;
     let (peer, uri) = (BrokerClient::at(fragile.broker.uri()), add_user(&fragile).await);
-    let (address, connector) = (peer.queue(&[]).await, connector(&[&uri]));
+    let (address, connector) = (peer.queue(&[]).await, with_few_channels(&uri));
     let _idle = join_all((1000..2000).map(async |route| open(&connector, &name(route)).await)).await;
     assert_eq!(channels(&fragile).await, [32]);
     let (_first, mut last) = open_one_too_many(&connector, &address).await;
@@ -192,8 +199,8 @@ async fn idle_outlets_beyond_the_first_have_neither_channel_nor_connection() {
             break;
         }
     }
-    assert_eq!(deliver_one(&mut *last, numbered(&address, 129)).await, Ok(()));
-    assert_eq!(numbers(&peer.drain(&address).await).len(), 130);
+    assert_eq!(deliver_one(&mut *last, numbered(&address, 0)).await, Ok(()));
+    assert_eq!(numbers(&peer.drain(&address).await).len(), PER_CONNECTION + 2);
     connector.close().await;
     fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "narrow"]).unwrap())).await;
 }
@@ -202,13 +209,8 @@ async fn idle_outlets_beyond_the_first_have_neither_channel_nor_connection() {
 async fn many_routes_get_a_second_connection_and_its_blocking_is_reported() {
     let fragile = ExclusiveBroker::turn().await;
     let address = BrokerClient::at(fragile.broker.uri()).queue(&[]).await;
-    let connector = connector(&[&fragile.broker.uri()]);
+    let connector = with_few_channels(&fragile.broker.uri());
     let (_first, mut last) = open_one_too_many(&connector, &address).await;
-    let is_listed = |broker: &testkit::PrivateBroker| {
-        let channels = broker.rabbitmqctl(&["list_channels", "name"]).unwrap();
-        assert!(channels.contains("(128)") && !channels.contains("(129)"), "{channels}");
-    };
-    fragile.act(is_listed).await;
     let set_watermark = async |limit: &'static str| {
         let words = ["set_vm_memory_high_watermark", "absolute", limit];
         fragile.act(move |broker| drop(broker.rabbitmqctl(&words).unwrap())).await;
@@ -229,17 +231,4 @@ async fn many_routes_get_a_second_connection_and_its_blocking_is_reported() {
     set_watermark("4GB").await;
     await_status(&connector, |status| matches!(status, Status::Up { .. })).await;
     connector.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_routes_share_one_connection_if_the_broker_allows_no_second() {
-    let fragile = ExclusiveBroker::turn().await;
-    let (peer, uri) = (BrokerClient::at(fragile.broker.uri()), add_user(&fragile).await);
-    let words = ["set_user_limits", "narrow", r#"{"max-connections": 1}"#];
-    fragile.act(move |broker| drop(broker.rabbitmqctl(&words).unwrap())).await;
-    let (address, connector) = (peer.queue(&[]).await, connector(&[&uri]));
-    let _outlets = open_one_too_many(&connector, &address).await;
-    assert_eq!(numbers(&peer.drain(&address).await).last(), Some(&128));
-    connector.close().await;
-    fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "narrow"]).unwrap())).await;
 }

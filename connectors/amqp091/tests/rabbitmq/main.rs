@@ -8,6 +8,7 @@ mod conformance;
 mod events;
 mod faults;
 mod inlets;
+mod isolation;
 mod limits;
 mod peer;
 mod raw;

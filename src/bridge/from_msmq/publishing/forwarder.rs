@@ -26,6 +26,7 @@ use crate::bridge::services::route_state::RouteState;
 use crate::bridge::tracking::queues::removals::Removals;
 use crate::bridge::tracking::requests::Requests;
 use crate::config::{Expiry, FailureDestination, UnroutablePolicy};
+use crate::mqqb::wire::MessageId;
 use crate::net::Stop;
 
 /// Forwards one route: reads its queue in order, publishes, and removes what the broker confirms.
@@ -92,6 +93,7 @@ impl Forwarder {
             transactional_order: self.route.keeps_transactional_order(),
             unroutable: match self.route.unroutable() {
                 UnroutablePolicy::Drop => OnUnroutable::Drop,
+                UnroutablePolicy::Retry if config.fails_unbound_keys() => OnUnroutable::RetryUntilOthersPass,
                 UnroutablePolicy::Retry => OnUnroutable::Retry,
                 UnroutablePolicy::SetAside(_) => OnUnroutable::SetAside,
             },
@@ -118,6 +120,8 @@ struct ForwarderDriver<'a> {
     in_flight: InFlight,
     /// Present on a route with `{reply_to}`.
     reply_attempts: Option<ReplyAttempts>,
+    /// The message that the broker has last declined.
+    last_retried: Option<MessageId>,
     removals: Removals,
     options: OutletOptions,
     opening: Option<BoxFuture<'a, Box<dyn Outlet>>>,
@@ -150,6 +154,7 @@ impl<'a> ForwarderDriver<'a> {
             cursors: Cursors::new(Arc::clone(route), store.clone(), clock),
             in_flight: InFlight::new(RefusalExchanges::new(Arc::clone(connector), options.clone(), clock)),
             reply_attempts: route.config.to.routing_key.is_reply_to().then(ReplyAttempts::default),
+            last_retried: None,
             removals: Removals::new(store.clone(), clock, route.queue, name.clone()).keeping(route.journal),
             options,
             opening: None,
@@ -217,6 +222,7 @@ impl<'a> ForwarderDriver<'a> {
             }
             () = burst, if self.machine.wants_read() => self.handle(Event::Readable),
             () = self.cursors.expiry.wait(), if self.machine.wants_scan() => self.handle(Event::Scannable),
+            () = self.cursors.survey.wait(), if self.machine.wants_survey() => self.handle(Event::Surveyable),
             () = &mut self.timer, if deadline.is_some() => {
                 let depth = self.services.store.depth(route.queue).messages;
                 self.handle(Event::Timer { depth, unix_now: clock.unix_now() });
@@ -257,7 +263,7 @@ impl<'a> ForwarderDriver<'a> {
             (true, false) => self.route.pace.stopped(),
             _ => {}
         }
-        let can_publish = is_forwarding && !self.machine.is_failing();
+        let can_publish = self.machine.wants_messages();
         if std::mem::replace(&mut self.can_publish, can_publish) != can_publish {
             self.route.can_publish.send_replace(can_publish);
         }

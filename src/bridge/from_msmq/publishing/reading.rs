@@ -1,18 +1,19 @@
 //! Reads and decodes the messages of a route's queue.
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::machine::{QueuedMessage, READ_BYTES};
+use super::machine::{QueuedMessage, READ_BYTES, SurveyedMessage};
 use super::preparation::queue_time;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::stored_packet::{StoredPacket, UnreadableFrame};
-use crate::bridge::translate::time_left;
+use crate::bridge::translate::{routing_key_of, time_left};
 use crate::mqqb::wire::{Guid, UserMessage};
 use crate::net::Clock;
 use crate::store::{Position, Reader, Store, StoreError, StoredMessage};
 
-/// Number of messages read at once when scanning for expiry deadlines.
+/// Number of messages read at once when looking for expiry deadlines or routing keys.
 const SCAN_BATCH: usize = 512;
 /// Pulled messages keep the order of their queue, so they count as one sender.
 const PULLED_SENDER: Guid = Guid::NULL;
@@ -36,6 +37,8 @@ impl DecodedMessage {
 pub(super) struct Cursors {
     pub(super) forwarding: Reader,
     pub(super) expiry: Reader,
+    pub(super) survey: Reader,
+    key_hasher: RandomState,
     route: Arc<RouteEntry>,
     store: Store,
     clock: Clock,
@@ -50,6 +53,8 @@ impl Cursors {
         Self {
             forwarding: store.reader(route.queue),
             expiry: store.reader(route.queue),
+            survey: store.reader(route.queue),
+            key_hasher: RandomState::new(),
             route,
             store,
             clock,
@@ -81,17 +86,32 @@ impl Cursors {
         }
     }
 
-    /// Skips damaged messages; [`Self::read`] reports them.
     pub(super) async fn scan(&mut self, rewind: bool) -> Batch {
-        if rewind {
-            self.expiry.rewind();
-        }
-        loop {
-            match self.expiry.read(SCAN_BATCH, READ_BYTES).await {
-                Err(StoreError::Unreadable { position, .. }) => self.expiry.skip(position),
-                result => return Ok(self.decode(result?, Vec::new())),
-            }
-        }
+        let messages = read_ahead(&mut self.expiry, rewind).await?;
+        Ok(self.decode(messages, Vec::new()))
+    }
+
+    pub(super) async fn survey(&mut self, rewind: bool) -> Result<Vec<SurveyedMessage>, StoreError> {
+        let messages = read_ahead(&mut self.survey, rewind).await?;
+        Ok(self.decode(messages, Vec::new()).iter().filter_map(|message| self.surveyed(message)).collect())
+    }
+
+    fn surveyed(&self, queued: &QueuedMessage<DecodedMessage>) -> Option<SurveyedMessage> {
+        let (route, position) = (&*self.route, queued.position);
+        let message = queued.message.message.as_ref().ok()?.message();
+        // A key that depends on the body is not known yet, so it counts as one of its own.
+        let key = self.key_hasher.hash_one(routing_key_of(message, route).ok_or(position.arrival()));
+        let order = if route.config.to.strict_order {
+            Some(Guid::NULL)
+        } else {
+            queued.sender.filter(|_| route.keeps_transactional_order())
+        };
+        Some(SurveyedMessage {
+            position,
+            key,
+            sender: order.unwrap_or(message.id().source),
+            is_ordered: order.is_some(),
+        })
     }
 
     /// Skips messages that are gone or damaged.
@@ -143,5 +163,18 @@ impl Cursors {
 
     fn time_left(&self, stored: &StoredMessage, message: &UserMessage, unix_now: u64) -> Option<Duration> {
         time_left(message, &self.route, queue_time(&self.route, self.clock, unix_now, stored, message))
+    }
+}
+
+/// Skips damaged messages; [`Cursors::read`] reports them.
+async fn read_ahead(reader: &mut Reader, rewind: bool) -> Result<Vec<StoredMessage>, StoreError> {
+    if rewind {
+        reader.rewind();
+    }
+    loop {
+        match reader.read(SCAN_BATCH, READ_BYTES).await {
+            Err(StoreError::Unreadable { position, .. }) => reader.skip(position),
+            result => return result,
+        }
     }
 }

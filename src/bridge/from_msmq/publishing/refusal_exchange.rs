@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use connector_api::{
-    Address, Body, BrokerEntity, Connector, DeliveryError, Headers, Message, Outlet, OutletOptions, Value,
+    Address, Body, BrokerEntity, Connector, DeliveryError, FaultKind, Headers, Message, Outlet, OutletOptions, Value,
 };
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, join_all};
@@ -186,6 +186,7 @@ impl Publisher {
         // If the broker does not answer, the publish error stays as it is.
         if let Ok(mut missing) = self.connector.missing(&place, TIMEOUT).await
             && let Some(reason) = missing.pop()
+            && self.connector.fault(&reason).kind() != FaultKind::Connection
         {
             self.missing = Some((self.clock.now() + MISSING_FOR, reason));
             // Reset the back-off: senders are waiting for the next outlet.

@@ -212,6 +212,9 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
     };
     let unroutable = match entry.unroutable() {
         UnroutablePolicy::Drop => "it is dropped and counted, and the next message proceeds".to_owned(),
+        UnroutablePolicy::Retry if route.fails_unbound_keys() => {
+            format!("the route retries; once the broker takes other routing keys, {}", place(&route.refused))
+        }
         UnroutablePolicy::Retry => "the route retries; later messages wait behind it".to_owned(),
         UnroutablePolicy::SetAside(aside) => place(aside),
     };

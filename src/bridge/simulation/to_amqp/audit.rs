@@ -10,6 +10,8 @@ pub(super) type Id = usize;
 pub(super) struct Record {
     pub(super) sender: u8,
     pub(super) is_transactional: bool,
+    /// Stands for the routing key.
+    pub(super) key: u64,
     pub(super) expires: Option<Moment>,
     pub(super) flaw: Option<InjectedFailure>,
     /// The sender has deleted its copy.
@@ -21,6 +23,8 @@ pub(super) struct Record {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum InjectedFailure {
     Unroutable,
+    /// Unroutable, on a route that lets other keys go first.
+    UnboundKey,
     Refused,
     /// No route has its queue, until an operator corrects the configuration and replays it.
     WrongName,
@@ -42,6 +46,7 @@ pub(super) struct Audit {
     pub(super) messages: Vec<Record>,
     /// Transactional messages that arrived before an earlier one of their sender.
     pub(super) overtaking: usize,
+    pub(super) reported_overtaking: usize,
 }
 
 impl Audit {
@@ -52,7 +57,10 @@ impl Audit {
     pub(super) fn delivered(&mut self, id: Id, now: Moment) {
         let message = &self.messages[id];
         let is_owed = |earlier: &Record| {
-            earlier.sender == message.sender && earlier.fate.is_none() && earlier.expires.is_none_or(|at| now < at)
+            earlier.sender == message.sender
+                && earlier.fate.is_none()
+                && earlier.flaw != Some(InjectedFailure::UnboundKey)
+                && earlier.expires.is_none_or(|at| now < at)
         };
         self.overtaking += usize::from(message.is_transactional && self.messages[..id].iter().any(is_owed));
         self.record(id, Fate::Delivered);

@@ -44,7 +44,7 @@ impl Broker {
     ) -> Result<(), DeliveryError> {
         match (audit.messages[id].flaw, self.condition) {
             (Some(InjectedFailure::Refused), _) => return Err(DeliveryError::Refused { reason: "too large".into() }),
-            (Some(InjectedFailure::Unroutable), _) | (_, Condition::Unbound) => {
+            (Some(InjectedFailure::Unroutable | InjectedFailure::UnboundKey), _) | (_, Condition::Unbound) => {
                 return Err(DeliveryError::Unroutable { reason: "NO_ROUTE".into() });
             }
             _ => self.sibling_copies += 1,

@@ -9,6 +9,7 @@ use super::Environment;
 use super::audit::{Fate, Id, InjectedFailure};
 use crate::bridge::from_msmq::publishing::machine::{
     Action, BrokerLink, Event, ForwarderMachine, OnExpiry, OnUnroutable, QueuedMessage, SetAsideOutcome, Settings,
+    SurveyedMessage,
 };
 use crate::bridge::services::reader_lock::UnconfirmedPositions;
 use crate::bridge::simulation::balance::Place;
@@ -69,6 +70,7 @@ pub(super) struct Node {
     arrivals: u64,
     read_from: u64,
     scan_from: u64,
+    survey_from: u64,
     /// `None` while the machine holds the lock.
     lock: Option<UnconfirmedPositions>,
     outlet: Outlet,
@@ -96,6 +98,7 @@ impl Node {
             arrivals: 0,
             read_from: 0,
             scan_from: 0,
+            survey_from: 0,
             lock: Some(UnconfirmedPositions::new()),
             outlet: Outlet::Broken,
             channel: VecDeque::new(),
@@ -227,6 +230,9 @@ impl Node {
         if self.machine.wants_scan() && !self.rows.is_empty() {
             self.handle(Event::Scannable, env);
         }
+        if self.machine.wants_survey() && self.survey_from <= self.arrivals {
+            self.handle(Event::Surveyable, env);
+        }
         if self.machine.deadline().is_some_and(|deadline| deadline <= now) {
             self.handle(Event::Timer { depth: self.rows.len() as u64, unix_now: now.since_start().as_secs() }, env);
         }
@@ -323,6 +329,17 @@ impl Node {
                 let messages = found.map(|position| self.queued(position, env)).collect();
                 self.machine.handle(env.now, Event::Loaded(messages));
             }
+            Action::Survey { rewind } => {
+                let (messages, next) = self.read(if rewind { 0 } else { self.survey_from }, SCAN_BATCH, env);
+                self.survey_from = next;
+                let messages = messages.iter().map(|message| self.surveyed(message, env)).collect();
+                self.machine.handle(env.now, Event::Surveyed(Some(messages)));
+            }
+            Action::LoadProbe(position) => {
+                let message = self.rows.contains_key(&position).then(|| self.queued(position, env));
+                self.machine.handle(env.now, Event::ProbeLoaded(message));
+            }
+            Action::ReportOvertaken => env.audit.reported_overtaking += 1,
             Action::Publish(messages) => messages.iter().for_each(|message| self.publish(message, env)),
             Action::Remove(positions) => positions.into_iter().for_each(|position| self.remove(position, env)),
             Action::Drop(positions) => {
@@ -369,6 +386,12 @@ impl Node {
             is_repeat: row.survived_crash,
             message: (),
         }
+    }
+
+    fn surveyed(&self, message: &QueuedMessage<()>, env: &Environment) -> SurveyedMessage {
+        let record = &env.audit.messages[self.rows[&message.position].id];
+        let sender = Guid::from_random([record.sender; 16]);
+        SurveyedMessage { position: message.position, key: record.key, sender, is_ordered: record.is_transactional }
     }
 
     fn publish(&mut self, message: &QueuedMessage<()>, env: &mut Environment) {

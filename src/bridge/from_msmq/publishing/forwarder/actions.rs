@@ -58,6 +58,15 @@ impl<'a> ForwarderDriver<'a> {
                 Ok(messages) => self.handle(Event::Loaded(messages)),
                 Err(error) => self.on_scan_failed(&error),
             },
+            // The forwarding cursor reports a store that cannot be read.
+            Action::Survey { rewind } => {
+                let messages = self.cursors.survey(rewind).await;
+                self.handle(Event::Surveyed(messages.ok()));
+            }
+            Action::LoadProbe(position) => {
+                let loaded = self.cursors.load(vec![position]).await;
+                self.handle(Event::ProbeLoaded(loaded.ok().and_then(|mut messages| messages.pop())));
+            }
             Action::Publish(messages) => self.publish(messages).await,
             Action::Remove(tickets) => self.remove(&tickets),
             Action::Drop(tickets) => self.drop_unroutable(&tickets),
@@ -73,6 +82,7 @@ impl<'a> ForwarderDriver<'a> {
             }
             Action::ReportRetry(ticket, error) => {
                 self.route.counters.retried();
+                self.last_retried = Some(ticket.id);
                 tracing::debug!(
                     event = "message_retried", route = %config.name, queue = %self.route.queue_name,
                     source_machine = %ticket.id.source, message_id = %ticket.id,
@@ -80,12 +90,16 @@ impl<'a> ForwarderDriver<'a> {
                     "the broker did not accept a message; it will be published again"
                 );
             }
+            Action::ReportOvertaken => tracing::warn!(
+                event = "messages_overtaken", route = %config.name,
+                "a binding appeared while the route tried other routing keys, so one message has overtaken earlier ones"
+            ),
             Action::ReportWaiting => services.states.set(&config.name, RouteState::Waiting),
             Action::ReportForwarding => services.states.set(&config.name, RouteState::Forwarding),
             Action::ReportFailing(failure) => {
                 self.route.order.failed();
                 let fault = match failure {
-                    RouteFailure::Broker(error) => self.fault_of(&error),
+                    RouteFailure::Broker(error) => self.with_way_out(self.fault_of(&error), &error),
                     RouteFailure::Own(fault) => fault,
                 };
                 services.states.fail(&config.name, fault, services.clock.unix_now());
@@ -104,6 +118,19 @@ impl<'a> ForwarderDriver<'a> {
             fault = fault.edit(|it| it.reason = DeliveryError::Unroutable { reason: it.reason.clone() }.to_string());
         }
         fault
+    }
+
+    /// Names the message whose routing key holds up the route, and the command that sets it aside.
+    fn with_way_out(&self, fault: Fault, error: &DeliveryError) -> Fault {
+        let is_its_key =
+            matches!(error, DeliveryError::Unroutable { .. }) && self.route.config.to.routing_key.depends_on_message();
+        let Some(id) = self.last_retried.filter(|_| is_its_key) else { return fault };
+        let failed = self.route.sub_queue(FailureDestination::FAILED);
+        let command = self.services.replay.to_set_aside(&self.route.queue_name, &failed, id);
+        fault.edit(|it| {
+            let first = it.remedy.as_deref().unwrap_or("correct that in the broker");
+            it.remedy = Some(format!("{first}, or set message {id} aside: {command}"));
+        })
     }
 
     fn on_scan_failed(&mut self, error: &StoreError) {
@@ -317,6 +344,7 @@ impl<'a> ForwarderDriver<'a> {
             (DeliveryError::Unroutable { .. }, UnroutablePolicy::SetAside(place)) => {
                 (MessageClass::NACK_BAD_DST_Q, place)
             }
+            (DeliveryError::Unroutable { .. }, _) => (MessageClass::NACK_BAD_DST_Q, &self.route.config.refused),
             _ => (MessageClass::NACK_RECEIVE_REJECTED, &self.route.config.refused),
         };
         (ticket.undeliverable(class, error.to_string()), place)

@@ -30,6 +30,8 @@ pub(crate) struct Settings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnUnroutable {
     Retry,
+    /// Retries until the broker takes other routing keys, and then sets the message aside.
+    RetryUntilOthersPass,
     SetAside,
     Drop,
 }
@@ -64,6 +66,17 @@ pub(crate) struct QueuedMessage<M> {
     pub(crate) message: M,
 }
 
+/// A message behind one that the broker has returned.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SurveyedMessage {
+    pub(crate) position: Position,
+    /// Equal only for messages with the same routing key.
+    pub(crate) key: u64,
+    pub(crate) sender: Guid,
+    /// Whether it must follow the earlier messages of `sender`.
+    pub(crate) is_ordered: bool,
+}
+
 /// Result for a message that left the window without the broker's answer to its publish.
 #[derive(Debug)]
 pub(crate) enum SetAsideOutcome {
@@ -89,7 +102,13 @@ pub(crate) enum Event<M, T> {
     Readable,
     /// The expiry cursor may have more messages.
     Scannable,
+    /// The survey's cursor may have more messages.
+    Surveyable,
     Read(Result<Vec<QueuedMessage<M>>, Fault>),
+    /// `None` if the queue cannot be read.
+    Surveyed(Option<Vec<SurveyedMessage>>),
+    /// `None` if the message has left the queue or cannot be read.
+    ProbeLoaded(Option<QueuedMessage<M>>),
     Scanned {
         messages: Vec<QueuedMessage<M>>,
         is_end: bool,
@@ -115,7 +134,7 @@ pub(crate) enum Event<M, T> {
     },
 }
 
-/// `Read`, `Scan` and `Load` must be answered before the next event or poll.
+/// `Read`, `Scan`, `Load`, `Survey` and `LoadProbe` must be answered before the next event or poll.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Action<M, T> {
     /// Replaces the outlet.
@@ -132,6 +151,11 @@ pub(crate) enum Action<M, T> {
         rewind: bool,
     },
     Load(Vec<Position>),
+    /// Reads at the survey's cursor.
+    Survey {
+        rewind: bool,
+    },
+    LoadProbe(Position),
     /// Each message is answered by [`Event::Published`] or [`Event::Finished`].
     Publish(Vec<QueuedMessage<M>>),
     /// Removes confirmed messages.
@@ -143,6 +167,8 @@ pub(crate) enum Action<M, T> {
     /// Each message is answered by [`Event::Finished`].
     Expire(Vec<QueuedMessage<M>>),
     ReportRetry(T, DeliveryError),
+    /// A probe has overtaken messages that the broker now takes.
+    ReportOvertaken,
     ReportWaiting,
     ReportForwarding,
     ReportFailing(RouteFailure),

@@ -7,6 +7,7 @@ mod interface;
 mod lookahead;
 #[cfg(test)]
 mod tests;
+mod unbound_keys;
 mod window;
 
 use std::collections::VecDeque;
@@ -18,8 +19,10 @@ use foldhash::{HashMap, HashSet};
 use self::expiry::ExpiryTracker;
 pub(crate) use self::interface::{
     Action, BrokerLink, Event, OnExpiry, OnUnroutable, QueuedMessage, RouteFailure, SetAsideOutcome, Settings,
+    SurveyedMessage,
 };
 use self::lookahead::Lookahead;
+use self::unbound_keys::UnboundKeys;
 use self::window::Window;
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::reader_lock::UnconfirmedPositions;
@@ -33,6 +36,8 @@ const MAX_BYTES: usize = 32 * 1024 * 1024;
 pub(super) const READ_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum number of messages expired in one batch.
 const EXPIRY_BATCH: usize = 256;
+/// The longest pause before a message with a new routing key is tried.
+const PROBE_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct ForwarderMachine<M, T> {
@@ -58,6 +63,7 @@ pub(crate) struct ForwarderMachine<M, T> {
     /// Messages whose publish failed, and which the broker may have nevertheless.
     in_doubt: UnconfirmedPositions,
     expiry: ExpiryTracker,
+    unbound: UnboundKeys,
     actions: VecDeque<Action<M, T>>,
 }
 
@@ -130,6 +136,7 @@ impl<M, T> ForwarderMachine<M, T> {
             removing: HashSet::default(),
             in_doubt: UnconfirmedPositions::new(),
             expiry: ExpiryTracker::new(settings.max_deadlines),
+            unbound: UnboundKeys::default(),
             actions: VecDeque::new(),
         };
         machine.open();
@@ -148,6 +155,17 @@ impl<M, T> ForwarderMachine<M, T> {
             Event::LockWanted(is_wanted) => self.lock.is_wanted = is_wanted,
             Event::Readable => self.cursor.is_readable = true,
             Event::Scannable => self.expiry.start(now),
+            Event::Surveyable => self.unbound.cursor().into_iter().for_each(|cursor| cursor.is_readable = true),
+            // The next return begins another survey.
+            Event::Surveyed(None) => self.unbound.end_survey(),
+            Event::Surveyed(Some(messages)) => {
+                if self.unbound.on_surveyed(messages)
+                    && let Phase::BackingOff(until) = &mut self.phase
+                {
+                    *until = (*until).min(now + PROBE_DELAY);
+                }
+            }
+            Event::ProbeLoaded(message) => self.on_probe_loaded(message),
             Event::Read(Ok(messages)) => self.on_read(messages),
             Event::Read(Err(fault)) => self.fail(RouteFailure::Own(fault)),
             Event::Scanned { messages, is_end } => {
@@ -163,10 +181,13 @@ impl<M, T> ForwarderMachine<M, T> {
                 }
             }
             Event::Answered(answers) => self.on_answered(now, answers),
-            Event::Finished(position, SetAsideOutcome::Moved) => self.complete(now, position),
-            Event::Finished(position, SetAsideOutcome::Diverted) => self.start_removal(now, position),
-            Event::Finished(position, SetAsideOutcome::Failed(fault)) => {
-                self.retry(now, position, RouteFailure::Own(fault));
+            Event::Finished(position, outcome) => {
+                self.unbound.end_round();
+                match outcome {
+                    SetAsideOutcome::Moved => self.complete(now, position),
+                    SetAsideOutcome::Diverted => self.start_removal(now, position),
+                    SetAsideOutcome::Failed(fault) => self.retry(now, position, RouteFailure::Own(fault)),
+                }
             }
             Event::Removed(positions) => {
                 for position in &positions {
@@ -194,9 +215,18 @@ impl<M, T> ForwarderMachine<M, T> {
             return is_done.then_some(Action::Exit { is_settled });
         }
         if is_settled
+            && self.phase == Phase::Draining
+            && self.link == BrokerLink::Up
+            && self.owns_queue()
+            && let Some(position) = self.unbound.next_probe()
+        {
+            return Some(Action::LoadProbe(position));
+        }
+        if is_settled
             && (self.phase == Phase::Draining || self.phase == Phase::Forwarding && self.link == BrokerLink::Down)
         {
             self.discard_lookahead();
+            self.unbound.end_round();
             self.phase = Phase::BackingOff(now + self.backoff.step((self.settings.chance)()));
         }
         if self.lock.is_held && self.lock.is_wanted && is_settled && self.removing.is_empty() {
@@ -204,7 +234,7 @@ impl<M, T> ForwarderMachine<M, T> {
             self.lock.is_held = false;
             return Some(Action::Unlock(std::mem::take(&mut self.in_doubt)));
         }
-        self.publish().or_else(|| self.read())
+        self.publish().or_else(|| self.read()).or_else(|| self.survey())
     }
 
     /// When [`Event::Timer`] is due.
@@ -231,6 +261,16 @@ impl<M, T> ForwarderMachine<M, T> {
         self.settings.expiry != OnExpiry::Ignore && self.expiry.deadline().is_none()
     }
 
+    /// Whether the machine waits for [`Event::Surveyable`].
+    pub(crate) const fn wants_survey(&self) -> bool {
+        self.unbound.is_surveying() && !self.is_stopping()
+    }
+
+    /// Whether the route has a use for new messages: it publishes them, or needs them to try other routing keys.
+    pub(crate) fn wants_messages(&self) -> bool {
+        self.is_forwarding() && !self.is_failing || self.wants_survey() && self.unbound.needs_evidence()
+    }
+
     /// Whether the machine waits for [`Event::Locked`].
     pub(crate) const fn wants_lock(&self) -> bool {
         !self.lock.is_held && !self.lock.is_wanted
@@ -238,10 +278,6 @@ impl<M, T> ForwarderMachine<M, T> {
 
     pub(crate) fn is_forwarding(&self) -> bool {
         self.phase == Phase::Forwarding && self.link != BrokerLink::Down && self.owns_queue()
-    }
-
-    pub(crate) const fn is_failing(&self) -> bool {
-        self.is_failing
     }
 
     pub(crate) const fn is_stopping(&self) -> bool {
@@ -328,6 +364,7 @@ impl<M, T> ForwarderMachine<M, T> {
     }
 
     fn report_recovery(&mut self) {
+        self.unbound.end_survey();
         if std::mem::take(&mut self.is_failing) {
             self.actions.push_back(Action::ReportForwarding);
         }
@@ -340,6 +377,20 @@ impl<M, T> ForwarderMachine<M, T> {
         let (messages, bytes) = self.free_space();
         let rewind = std::mem::take(&mut self.cursor).needs_rewind;
         Some(Action::Read { rewind, limit: messages.min(self.settings.max_read), bytes: bytes.min(READ_BYTES) })
+    }
+
+    fn survey(&mut self) -> Option<Action<M, T>> {
+        let Cursor { is_readable, needs_rewind } = std::mem::take(self.unbound.cursor()?);
+        is_readable.then_some(Action::Survey { rewind: needs_rewind })
+    }
+
+    fn on_probe_loaded(&mut self, message: Option<QueuedMessage<M>>) {
+        let Some(mut message) = message.filter(|message| !self.removing.contains(&message.position)) else {
+            return self.unbound.on_probe_gone();
+        };
+        message.is_repeat |= self.is_in_doubt(message.position);
+        self.activate(&message, None, MessageStage::Preparing);
+        self.actions.push_back(Action::Publish(vec![message]));
     }
 
     fn on_read(&mut self, messages: Vec<QueuedMessage<M>>) {
@@ -376,7 +427,10 @@ impl<M, T> ForwarderMachine<M, T> {
         let (mut confirmed, mut dropped, mut refused) = (Vec::with_capacity(answers.len()), Vec::new(), Vec::new());
         for (position, ticket, answer) in answers {
             match (answer, self.settings.unroutable) {
-                (Ok(()), _) => {
+                (Ok(()), policy) => {
+                    if policy == OnUnroutable::RetryUntilOthersPass {
+                        self.on_key_confirmed(now, position);
+                    }
                     self.start_removal(now, position);
                     confirmed.push(ticket);
                 }
@@ -389,8 +443,14 @@ impl<M, T> ForwarderMachine<M, T> {
                 | (Err(error @ DeliveryError::Unroutable { .. }), OnUnroutable::SetAside) => {
                     refused.push((ticket, error));
                 }
+                (Err(error @ DeliveryError::Unroutable { .. }), OnUnroutable::RetryUntilOthersPass)
+                    if self.unbound.on_returned(now, position, self.phase == Phase::Forwarding) =>
+                {
+                    refused.push((ticket, error));
+                }
                 (Err(error), _) => {
                     if matches!(error, DeliveryError::Retry { .. }) {
+                        self.unbound.end_round();
                         self.in_doubt.insert(position);
                     }
                     self.actions.push_back(Action::ReportRetry(ticket, error.clone()));
@@ -407,6 +467,15 @@ impl<M, T> ForwarderMachine<M, T> {
         self.actions.extend((!refused.is_empty()).then_some(Action::SetAside(refused)));
         // Senders may be waiting for the next confirm, so no burst is gathered.
         self.cursor.is_readable = true;
+    }
+
+    fn on_key_confirmed(&mut self, now: Moment, position: Position) {
+        if self.unbound.needs_evidence() {
+            self.backoff.reset();
+        }
+        if self.unbound.on_confirmed(now, position) {
+            self.actions.push_back(Action::ReportOvertaken);
+        }
     }
 
     fn activate(&mut self, message: &QueuedMessage<M>, sender: Option<Guid>, stage: MessageStage) {

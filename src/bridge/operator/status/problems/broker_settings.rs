@@ -1,5 +1,7 @@
 //! The problems that a broker's management API shows.
 
+use std::collections::HashSet;
+
 use super::Problem;
 use super::diagnosis::Diagnosis;
 use super::observations::Observations;
@@ -12,8 +14,9 @@ const KIND: &str = "broker-setting";
 const MAX_FINDINGS: usize = 10;
 
 pub(super) fn problems(connector: &str, review: &BrokerReview, seen: &Observations) -> Vec<Problem> {
-    let is_failing =
-        |route: &String| seen.routes.iter().any(|it| it.route == *route && it.obstacle == Obstacle::Forwarding);
+    let failing: HashSet<_> =
+        seen.routes.iter().filter(|it| it.obstacle == Obstacle::Forwarding).map(|it| it.route.as_str()).collect();
+    let is_failing = |route: &String| failing.contains(route.as_str());
     // Once a message has been returned, the route reports the missing binding itself.
     let mut findings = review.findings.iter().filter(|it| !(it.stops_routes && it.routes.iter().all(is_failing)));
     let problem = |Finding { key, cause, effect, remedy, routes, .. }: &Finding| {
