@@ -11,7 +11,7 @@ use lapin::types::{FieldTable, ShortString};
 
 use crate::connection::BrokerConnection;
 use crate::entity_checks::refuses_access;
-use crate::error::{OpenError, describe};
+use crate::error::{OpenError, has_declared_type};
 use crate::side_connections::SideConnections;
 
 const HEADER: &str = "x-delay";
@@ -45,14 +45,9 @@ async fn declare_again(link: &BrokerConnection, name: ShortString) -> Result<boo
     let declaring =
         channel.raw.exchange_declare(name, ExchangeKind::Custom(TYPE.into()), options, FieldTable::default());
     let Err(error) = channel.request("exchange.declare", declaring).await else { return Ok(true) };
-    let reply = describe(&error);
     if refuses_access(&error) {
         // The broker knows the type, but does not let this user ask. Only the route's header is left to go by.
-        Ok(true)
-    } else if error.is_amqp_soft_error() || reply.contains("exchange type") {
-        // The type is compared first.
-        Ok(reply.contains("inequivalent arg") && !reply.contains("inequivalent arg 'type'"))
-    } else {
-        Err(error.into())
+        return Ok(true);
     }
+    has_declared_type(&error).ok_or_else(|| error.into())
 }

@@ -70,7 +70,21 @@ pub(crate) struct Unanswered {
 }
 
 pub(crate) fn is_unanswered(error: &lapin::Error) -> bool {
-    matches!(error.kind(), ErrorKind::IOError(source) if source.get_ref().is_some_and(|it| it.is::<Unanswered>()))
+    let ErrorKind::IOError(source) = error.kind() else { return false };
+    source.get_ref().and_then(|inner| inner.downcast_ref::<Unanswered>()).is_some()
+}
+
+/// Returns whether a reply names a queue, as those of RabbitMQ 4 do, and it is not this one.
+pub(crate) fn names_another_queue(reason: &str, queue: &str) -> bool {
+    reason.contains(" queue '") && !reason.contains(&format!(" queue '{queue}'"))
+}
+
+/// Returns whether an exchange has the type of a declaration that the broker has refused, if the refusal shows that.
+pub(crate) fn has_declared_type(error: &lapin::Error) -> Option<bool> {
+    let reply = describe(error);
+    // The type is compared first. RabbitMQ 3 closes the connection over a type that it does not know.
+    let differs_elsewhere = reply.contains("inequivalent arg") && !reply.contains("inequivalent arg 'type'");
+    (error.is_amqp_soft_error() || reply.contains("exchange type")).then_some(differs_elsewhere)
 }
 
 /// Returns whether the broker has closed a whole connection because it could not carry out a request on one channel.

@@ -102,9 +102,12 @@ impl ReadingPools {
             routes.end_isolation(route);
         }
         let opened = stream::open(link, reporter, route, name, start).await;
-        if let Ok(Err(InletError { reason })) | Err(OpenError::Other(reason)) = &opened
-            && (is_failed_request(reason) || lacks_replica(reason))
-        {
+        let has_closed_connection = match &opened {
+            Ok(Err(refusal)) => lacks_replica(&refusal.reason),
+            Err(OpenError::Other(reason)) => is_failed_request(reason),
+            _ => false,
+        };
+        if has_closed_connection {
             routes.isolate(route);
         }
         opened

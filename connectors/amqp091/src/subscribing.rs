@@ -17,7 +17,7 @@ use crate::broker_channel::BrokerChannel;
 use crate::connection::BrokerConnection;
 use crate::deliveries::{ChannelDeliveries, ConsumedQueue};
 use crate::entity_checks;
-use crate::error::{OpenError, fault_of, is_failed_request};
+use crate::error::{OpenError, fault_of, is_failed_request, names_another_queue};
 use crate::route_failures::RouteFailures;
 use crate::side_connections::SideConnections;
 
@@ -69,8 +69,8 @@ impl Subscriber {
             }
             Err(SubscribeError::NotOpened(OpenError::Other(ref reason))) if is_failed_request(reason) => {
                 self.routes.on_connection_closed();
-                // All pending requests fail with the same reply. RabbitMQ 4 names the queue in it.
-                if !reason.contains(" queue '") || reason.contains(&format!(" queue '{address}'")) {
+                // All pending requests fail with the same reply.
+                if !names_another_queue(reason, address) {
                     self.routes.isolate(route);
                 }
             }

@@ -185,7 +185,9 @@ impl SharedCredentials {
             let mut ended = Vec::new();
             let on_failure = |index, fault: Option<Fault>| {
                 ended.push(index);
-                fault.into_iter().for_each(|fault| note(index, fault));
+                if let Some(fault) = fault {
+                    note(index, fault);
+                }
             };
             if let Some((connected, connection)) = reconnect::first_to_connect(attempts, on_failure).await {
                 for (index, uri) in uris.iter().enumerate().take(connected).filter(|it| !ended.contains(&it.0)) {

@@ -95,9 +95,10 @@ impl World {
         self.push(Record { sender, key, flaw, ..Record::default() });
     }
 
-    fn push(&mut self, record: Record) {
+    fn push(&mut self, mut record: Record) {
         let (id, sender) = (self.env.audit.messages.len(), record.sender);
-        self.env.audit.messages.push(Record { is_transactional: sender > 0, ..record });
+        record.is_transactional = sender > 0;
+        self.env.audit.messages.push(record);
         self.nodes[self.sessions[usize::from(sender)]].accept(id, &mut self.env);
     }
 

@@ -73,7 +73,8 @@ async fn while_nothing_is_bound_all_messages_wait_and_then_arrive_in_order() {
     // No round of attempts is under way while the connection is down.
     setup.system.disconnect("to bind the queue");
     pass(Duration::from_secs(10)).await;
-    ["odd", "even"].into_iter().for_each(|label| treat(&setup, label, Accept));
+    treat(&setup, "odd", Accept);
+    treat(&setup, "even", Accept);
     setup.system.reconnect();
     pass(Duration::from_secs(10)).await;
     running.wait_for_depth(ORDERS, 0).await;

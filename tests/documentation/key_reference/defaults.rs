@@ -39,7 +39,7 @@ queue.path = 'bridge01\orders'
 
 /// The keys that need another configuration, by the starts of their paths, each with a table to put into `BASE`. The
 /// first match applies.
-const CONTEXTS: [(&str, &str); 15] = [
+const CONTEXTS: [(&str, &str); 16] = [
     ("main.connectors.rabbit.tls.key_file", "main.connectors.rabbit.tls = { cert_file = 'a' }"),
     ("main.connectors.rabbit.management.tls.key_file", "main.connectors.rabbit.management.tls = { cert_file = 'a' }"),
     (
@@ -68,6 +68,7 @@ const CONTEXTS: [(&str, &str); 15] = [
     ("orders.from.exclusive orders.from.prefetch", "orders.from = { machine = 'win01', queue = 'orders' }"),
     ("orders.from.guid", "orders.from = { queue = 'orders' }"),
     ("orders.to.address orders.to.group_id", "orders.to = { connector = 'bus', address = 'orders' }"),
+    ("orders.on_failure.unroutable", "orders.to = { connector = 'rabbit', exchange = 'a', routing_key = '{label}' }"),
     ("replies.to.wcf.", r"replies.to = { queue = 'DIRECT=OS:win01\replies', body = 'wcf' }"),
     ("directory.queue.private_id", r"directory.queue = { path = 'bridge01\private$\orders' }"),
 ];

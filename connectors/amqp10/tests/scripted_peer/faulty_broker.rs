@@ -137,7 +137,7 @@ impl Session {
         let (handle, is_source) = (theirs.handle.clone(), theirs.role == Role::Receiver);
         let address = match theirs.target.as_deref()? {
             TargetArchetype::Target(target) if !is_source => target.address.clone(),
-            _ => theirs.source.as_ref()?.address.clone(),
+            TargetArchetype::Target(_) => theirs.source.as_ref()?.address.clone(),
         };
         let address = address.unwrap_or_default();
         let role = if is_source { Role::Sender } else { Role::Receiver };

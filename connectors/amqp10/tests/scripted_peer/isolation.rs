@@ -85,7 +85,9 @@ async fn a_hundred_failing_routes_delay_no_other_and_resume_after_the_repair() {
         broker.wait_until(|state| state.ignored == 2 * silent.len()).await;
         for _ in 0..30 {
             // Ends the pauses.
-            refusing.iter().for_each(|route| connector.begin(route));
+            for route in &refusing {
+                connector.begin(route);
+            }
             let healthy = async {
                 assert_eq!(send(&mut *healthy_outlet, "q").await, Ok(()));
                 receive(&mut *healthy_inlet).await.accept();

@@ -74,7 +74,8 @@ fn messages_wait_while_nothing_is_bound_and_any_overtaking_is_reported() {
 #[test]
 fn a_binding_that_is_removed_after_a_failure_makes_new_messages_wait() {
     let mut world = world(1, Condition::Healthy);
-    [UNBOUND, 0].into_iter().for_each(|key| world.send_with_key(1, key));
+    world.send_with_key(1, UNBOUND);
+    world.send_with_key(1, 0);
     world.run_with(1, |world| {
         if world.env.audit.count(Fate::DeadLetter) == 1 && world.env.broker.condition == Condition::Healthy {
             world.env.broker.condition = Condition::Unbound;

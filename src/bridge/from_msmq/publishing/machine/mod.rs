@@ -155,7 +155,11 @@ impl<M, T> ForwarderMachine<M, T> {
             Event::LockWanted(is_wanted) => self.lock.is_wanted = is_wanted,
             Event::Readable => self.cursor.is_readable = true,
             Event::Scannable => self.expiry.start(now),
-            Event::Surveyable => self.unbound.cursor().into_iter().for_each(|cursor| cursor.is_readable = true),
+            Event::Surveyable => {
+                if let Some(cursor) = self.unbound.cursor() {
+                    cursor.is_readable = true;
+                }
+            }
             // The next return begins another survey.
             Event::Surveyed(None) => self.unbound.end_survey(),
             Event::Surveyed(Some(messages)) => {
