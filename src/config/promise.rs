@@ -58,6 +58,7 @@ enum Risk {
     WithheldRefusal,
     Discarded,
     BrokerDiscards,
+    DelayedExchange,
     BrokerExpiry,
     /// The part of [`Self::BrokerExpiry`] that the sender has accepted.
     #[serde(rename = "broker-expiry")]
@@ -68,6 +69,7 @@ enum Risk {
     LateRedelivery,
     BrokerRejects,
     BrokerRejectsNonTransactional,
+    UnboundKey,
 }
 
 /// What the management API has shown of a route's queues. The default is to know nothing, which excludes no risk.
@@ -113,6 +115,7 @@ impl Risk {
             Self::WithheldRefusal => "it expires on Windows, or a silent refusal there is brief or outlasts its copy",
             Self::Discarded => "the route's settings discard it",
             Self::BrokerDiscards => "a limit of the broker's queue discards it",
+            Self::DelayedExchange => "a delayed exchange has no queue for it, or loses its node",
             Self::BrokerExpiry => "its time limit ends in a queue of the broker that keeps no dead letters",
             Self::UnreportedExpiry => "it expires in the broker, and its sender asks for no dead letter or receipt",
             Self::Republished => "a publisher or a shovel publishes it again, even with the same message-id",
@@ -121,6 +124,7 @@ impl Risk {
             Self::LateRedelivery => "a classic queue's priorities or a delay hold it back during a takeover",
             Self::BrokerRejects => "the broker rejects a message",
             Self::BrokerRejectsNonTransactional => "it is not transactional and the broker rejects it",
+            Self::UnboundKey => "its routing key has no binding",
         }
     }
 }
@@ -154,6 +158,7 @@ impl Route {
                 (Risk::Express, !is_transactional),
                 (Risk::Discarded, self.unroutable_policy(options) == UnroutablePolicy::Drop),
                 (Risk::BrokerDiscards, !broker.never_discards),
+                (Risk::DelayedExchange, options.properties.headers.iter().any(|(name, _)| name == "x-delay")),
                 (Risk::BrokerExpiry, !broker.keeps_expired && self.from.expiry == Expiry::Enforced),
                 (Risk::UnreportedExpiry, !broker.keeps_expired && self.from.expiry == Expiry::Guarded),
             ]),
@@ -166,6 +171,7 @@ impl Route {
             reordering: selected(&[
                 (Risk::BrokerRejects, may_reject && !is_ordered),
                 (Risk::BrokerRejectsNonTransactional, may_reject && is_partly_ordered),
+                (Risk::UnboundKey, self.fails_unbound_keys() && !options.drop_unroutable),
                 (Risk::SecondBridge, uses_disk),
                 (Risk::OtherConsumer, options.pull.as_ref().is_some_and(|source| !source.exclusive)),
             ]),

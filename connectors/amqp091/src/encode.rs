@@ -21,13 +21,23 @@ const REPLY_TO: &str = "msmq-reply-to";
 const TRANSIENT: u8 = 1;
 const PERSISTENT: u8 = 2;
 
+/// What the broker does with a message for which it has no queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Routing {
+    /// It returns the message.
+    Mandatory,
+    /// It returns the message, but may be holding it in a [delayed exchange](crate::delayed_exchange).
+    MandatoryButPerhapsDelayed,
+    /// It says nothing. That is for messages which it would return although it delivers them.
+    Unreported,
+}
+
 /// A message in the form that lapin publishes.
 #[derive(Debug)]
 pub(crate) struct Publish {
     pub(crate) exchange: ShortString,
     pub(crate) routing_key: ShortString,
-    /// Whether the broker must return the message if it has no queue for it, instead of dropping it.
-    pub(crate) mandatory: bool,
+    pub(crate) routing: Routing,
     pub(crate) properties: BasicProperties,
     pub(crate) body: Bytes,
 }
@@ -103,7 +113,7 @@ impl Publish {
         Ok(Self {
             exchange: short("exchange", address.exchange)?,
             routing_key: short("routing key", address.routing_key)?,
-            mandatory: true,
+            routing: Routing::Mandatory,
             properties,
             body: message.body.into_bytes(),
         })

@@ -1,22 +1,23 @@
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use connector_api::{BurstSettlement, DeliveryError, Message, Outlet, Settlement};
+use connector_api::{BurstSettlement, DeliveryError, Fault, Message, Outlet, Settlement};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::broker_channel::BrokerChannel;
 use crate::burst::Burst;
 use crate::confirm::ConfirmFuture;
 use crate::connection::BrokerConnection;
 use crate::cork::WriteCork;
 use crate::declarations::{Declarations, Usage};
-use crate::delayed_exchange::{has_delay, is_delayed};
+use crate::delayed_exchange::{ExchangeType, declare_again, has_delay, type_of};
 use crate::direct_reply::{DirectReplies, is_direct_reply};
-use crate::encode::Publish;
-use crate::error::OpenError;
+use crate::encode::{Publish, Routing};
+use crate::error::{OpenError, closed_channel, fault_of};
 use crate::pool::{ConnectionPool, OwnConnection};
 use crate::publisher::{ConfirmTimeout, Publisher, write};
 use crate::reported;
@@ -67,7 +68,8 @@ impl OutletOpener {
         route: &str,
         own: Option<OwnConnection>,
     ) -> Result<Box<dyn ChannelOutlet>, OpenError> {
-        let channel = link.channel().await?;
+        let channel = Arc::new(link.channel().await?);
+        let weak_channel = Arc::downgrade(&channel);
         channel.select_confirms().await?;
         let (routes, reporter) = (Arc::clone(&self.pool.routes), Arc::clone(&self.pool.settings.reporter));
         let publisher = Arc::new(Publisher::new(
@@ -92,7 +94,8 @@ impl OutletOpener {
             cork: link.cork.clone(),
             peer: link.peer.clone(),
             opener: Arc::clone(self),
-            is_delayed: HashMap::new(),
+            channel: weak_channel,
+            exchange_types: HashMap::new(),
             standing: None,
         }))
     }
@@ -107,8 +110,10 @@ where
     cork: WriteCork,
     peer: String,
     opener: Arc<OutletOpener>,
-    /// Whether an exchange is a delayed one, for those that got a message with a delay.
-    is_delayed: HashMap<String, bool>,
+    /// The task that settles the messages owns it.
+    channel: Weak<BrokerChannel>,
+    /// The exchanges that got a message with a delay.
+    exchange_types: HashMap<String, ExchangeType>,
     standing: Option<OwnedSemaphorePermit>,
 }
 
@@ -147,19 +152,13 @@ where
         messages: Vec<Message>,
         settlement: fn(Arc<Burst>) -> T,
     ) -> BoxFuture<'_, T> {
-        let has_direct_reply = messages.iter().any(|message| is_direct_reply(&message.address));
-        if !has_direct_reply && self.unchecked_exchange(&messages).is_none() {
+        if !messages.iter().any(|message| is_direct_reply(&message.address) || has_delay(message)) {
             return std::future::ready(settlement(self.publish(messages, |_| None))).boxed();
         }
         async move {
-            while let Some(exchange) = self.unchecked_exchange(&messages) {
-                match is_delayed(&self.opener.side, &self.peer, exchange).await {
-                    Ok(is_delayed) => self.is_delayed.insert(exchange.to_owned(), is_delayed),
-                    Err(fault) => {
-                        let error = reported::retry(&self.opener.pool.settings.reporter, fault);
-                        return settlement(self.publish(messages, |_| Some(error.clone())));
-                    }
-                };
+            if let Err(fault) = self.check_delayed_exchanges(&messages).await {
+                let error = reported::retry(&self.opener.pool.settings.reporter, fault);
+                return settlement(self.publish(messages, |_| Some(error.clone())));
             }
             let unreachable = self.opener.direct_replies.unreachable(&messages, &self.peer).await;
             settlement(self.publish(messages, |message| unreachable.get(&message.address.routing_key).cloned()))
@@ -167,15 +166,33 @@ where
         .boxed()
     }
 
-    fn unchecked_exchange<'a>(&self, messages: &'a [Message]) -> Option<&'a str> {
-        let mut exchanges = messages.iter().filter(|message| has_delay(message)).map(|it| it.address.exchange.as_str());
-        exchanges.find(|exchange| !self.is_delayed.contains_key(*exchange))
+    /// A delayed exchange is checked before each burst, because another one in its place would drop messages unnoticed.
+    async fn check_delayed_exchanges(&mut self, messages: &[Message]) -> Result<(), Fault> {
+        let with_delay = messages.iter().filter(|message| has_delay(message));
+        let exchanges: BTreeSet<_> = with_delay.map(|message| message.address.exchange.as_str()).collect();
+        for exchange in exchanges {
+            match self.exchange_types.get(exchange) {
+                Some(&ExchangeType::Delayed(options)) => {
+                    let channel = self.channel.upgrade().ok_or_else(closed_channel)?;
+                    declare_again(&channel, exchange, options).await.map_err(|error| fault_of(&error))?;
+                }
+                Some(_) => {}
+                None => {
+                    let found = type_of(&self.opener.side, &self.peer, exchange).await?;
+                    self.exchange_types.insert(exchange.to_owned(), found);
+                }
+            }
+        }
+        Ok(())
     }
 
-    /// Returns whether the broker would return a mandatory message although it delivers it.
-    fn is_always_returned(&self, message: &Message) -> bool {
-        is_direct_reply(&message.address)
-            || self.is_delayed.get(&message.address.exchange) == Some(&true) && has_delay(message)
+    fn routing_of(&self, message: &Message) -> Routing {
+        match self.exchange_types.get(&message.address.exchange).filter(|_| has_delay(message)) {
+            Some(ExchangeType::Delayed(_)) => Routing::Unreported,
+            Some(ExchangeType::Unknown) => Routing::MandatoryButPerhapsDelayed,
+            _ if is_direct_reply(&message.address) => Routing::Unreported,
+            _ => Routing::Mandatory,
+        }
     }
 
     /// A message for which `failure` returns an error fails without being published.
@@ -188,9 +205,9 @@ where
                     settler.settle(Err(error));
                     continue;
                 }
-                let mandatory = !self.is_always_returned(&message);
+                let routing = self.routing_of(&message);
                 match Publish::encode(message, self.frame_max) {
-                    Ok(publish) => self.publisher.start(Publish { mandatory, ..publish }, settler),
+                    Ok(publish) => self.publisher.start(Publish { routing, ..publish }, settler),
                     Err(refusal) => settler.settle(Err(refusal)),
                 }
             }

@@ -16,7 +16,7 @@ use crate::attribution::{Confirm, PublishOutcome, ReturnMatcher};
 use crate::burst::OutcomeSetter;
 use crate::confirm::ConfirmFuture;
 use crate::connection::loss;
-use crate::encode::Publish;
+use crate::encode::{Publish, Routing};
 use crate::error::{closed_channel, fault_of, is_about_message, is_failed_request, is_follow_on_error};
 use crate::in_flight::InFlight;
 use crate::reported;
@@ -34,6 +34,7 @@ struct PendingPublish {
 struct Address {
     exchange: ShortString,
     routing_key: ShortString,
+    routing: Routing,
 }
 
 impl Address {
@@ -71,7 +72,8 @@ const PROGRESS_CHECKS: u32 = 8;
 
 /// Resolves when the message is written to the socket. The first poll hands the frames to lapin.
 pub(crate) async fn write(channel: Arc<Channel>, publish: Publish) -> lapin::Result<ConfirmFuture> {
-    let Publish { exchange, routing_key, mandatory, properties, body } = publish;
+    let Publish { exchange, routing_key, routing, properties, body } = publish;
+    let mandatory = routing != Routing::Unreported;
     let options = BasicPublishOptions { mandatory, immediate: false };
     let confirm = channel.basic_publish(exchange, routing_key, options, &body, properties).await?;
     Ok(ConfirmFuture { confirm, mandatory })
@@ -206,12 +208,15 @@ struct PublisherState<W> {
 impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
     /// Returns the message's address, reusing the previous allocation if it is the same, as it is for most routes.
     fn address_of(&mut self, publish: &Publish) -> Arc<Address> {
-        let Publish { exchange, routing_key, .. } = publish;
-        let is_same = |last: &&Arc<Address>| last.exchange == *exchange && last.routing_key == *routing_key;
+        let Publish { exchange, routing_key, routing, .. } = publish;
+        let is_same = |last: &&Arc<Address>| {
+            last.exchange == *exchange && last.routing_key == *routing_key && last.routing == *routing
+        };
         if let Some(last) = self.last_address.as_ref().filter(is_same) {
             return Arc::clone(last);
         }
-        let address = Arc::new(Address { exchange: exchange.clone(), routing_key: routing_key.clone() });
+        let address =
+            Arc::new(Address { exchange: exchange.clone(), routing_key: routing_key.clone(), routing: *routing });
         self.last_address = Some(Arc::clone(&address));
         address
     }
@@ -270,7 +275,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
             limit.as_secs()
         );
         let ConfirmHandler { route, routes, reporter, close_reason, .. } = &self.handler;
-        let remedy = "check its disk, and the leaders of its quorum queues";
+        let remedy = "check the state of the route's queues, and the broker's disk";
         let reason =
             reporter.report(Fault::new(FaultKind::Other, "the broker confirms nothing", remedy).because(reason));
         if close_reason.is_none() {
@@ -360,6 +365,11 @@ impl ConfirmHandler {
                         Some(queue) => (
                             format!("the broker has no queue {queue:?}"),
                             format!("create the queue {queue:?}, or start the program that declares it"),
+                        ),
+                        None if ticket.address.routing == Routing::MandatoryButPerhapsDelayed => (
+                            format!("{address} matches no queue, or is delayed and then delivers every attempt"),
+                            "grant the configure permission for the exchange, so that the bridge can tell; or bind a queue"
+                                .to_owned(),
                         ),
                         None => (format!("no queue matches {address}"), "bind a queue".to_owned()),
                     };
@@ -456,7 +466,8 @@ mod tests {
             lost: watch::channel(None).1,
             unexplained: Vec::new(),
         };
-        let address = Arc::new(Address { exchange: "".into(), routing_key: "orders".into() });
+        let address =
+            Arc::new(Address { exchange: "".into(), routing_key: "orders".into(), routing: Routing::Mandatory });
         let burst = Burst::new(["1"].into_iter());
         handler.explain(burst.settlers().map(|settler| PendingPublish { settler, address: Arc::clone(&address) }));
         let error = burst.settlements().remove(0).await.unwrap_err();

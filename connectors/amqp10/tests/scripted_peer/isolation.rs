@@ -85,7 +85,7 @@ async fn a_hundred_failing_routes_delay_no_other_and_resume_after_the_repair() {
         broker.wait_until(|state| state.ignored == 2 * silent.len()).await;
         for _ in 0..30 {
             // Ends the pauses.
-            for route in &refusing {
+            for route in refusing {
                 connector.begin(route);
             }
             let healthy = async {

@@ -130,6 +130,9 @@ impl<'a> ForwarderDriver<'a> {
         fault.edit(|it| {
             let first = it.remedy.as_deref().unwrap_or("correct that in the broker");
             it.remedy = Some(format!("{first}, or set message {id} aside: {command}"));
+            if self.route.config.fails_unbound_keys() {
+                it.effect = Some("messages wait until one has a key that the broker takes".to_owned());
+            }
         })
     }
 
