@@ -48,7 +48,7 @@ fn check_reports_what_loses_messages() {
     let setup = site.setup(&[("orders", &orders)]);
     assert_check(&setup, false, &["leads keys like \"orders.#\" to a queue", "bind a queue", "1 error"], &[]);
     let dropping = format!("{orders}[on_failure]\nunroutable = 'drop'");
-    assert_check(&site.setup(&[("events", &dropping)]), true, &[], &["no binding"]);
+    assert_check(&site.setup(&[("events", &dropping)]), true, &[], &["no binding of"]);
 
     admin.queue("orders", &json!({}));
     admin.bind("shop", "orders.#", "q/orders");

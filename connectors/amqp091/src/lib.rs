@@ -324,6 +324,13 @@ impl Connector for Amqp091Connector {
     }
 }
 
+/// Outlets share the pool, and must not keep its connections open.
+impl Drop for Amqp091Connector {
+    fn drop(&mut self) {
+        self.publishing.stop();
+    }
+}
+
 impl fmt::Debug for Amqp091Connector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Amqp091Connector")

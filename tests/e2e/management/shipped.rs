@@ -10,7 +10,7 @@ use super::site::{Report, Site, Statistics};
 use crate::harness::process::{BridgeProcess, mqbridge, until};
 
 /// Any finding about a queue or a binding.
-const FINDINGS: [&str; 3] = ["warning: queue", "no binding", "can't be read"];
+const FINDINGS: [&str; 3] = ["warning: queue", "no binding of", "can't be read"];
 
 fn import(site: &Site, file: &Path) {
     let definitions: Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();

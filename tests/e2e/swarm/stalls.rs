@@ -165,7 +165,7 @@ fn a_route_that_gets_no_channel_no_longer_blames_its_disk() {
         world.end(hung);
         world.pass(90);
         let problem = world.only_problem();
-        assert!(problem["cause"].to_string().contains("broker"), "{problem}");
+        assert_eq!(problem["kind"], "connector", "{problem}");
         world.end(stalled);
         Ok(())
     });

@@ -29,6 +29,15 @@ impl QueueWatch {
         Self { next_at: Some(now), is_asking: false, ready: 0, interval: BACKLOG_INTERVAL }
     }
 
+    /// A standby has begun to consume. Messages that waited before go on waiting until it gets one.
+    pub(crate) fn on_subscribed(&mut self, now: Moment) {
+        let ready = self.ready;
+        *self = Self::new(now);
+        if ready > 0 {
+            self.hurry(ready, now);
+        }
+    }
+
     /// Lets the first question come early. `ready` is the last answer that the previous channel has had.
     pub(crate) fn hurry(&mut self, ready: u32, now: Moment) {
         (self.next_at, self.ready) = (Some(now + BACKLOG_INTERVAL), ready);
@@ -83,6 +92,14 @@ mod tests {
             wait.note(Some(Awaited::Delivery(watch.ready)), 0, now);
             wait.overdue(now).is_some()
         })
+    }
+
+    #[test]
+    fn a_subscription_behind_another_consumer_does_not_end_the_wait() {
+        let mut watch = QueueWatch::of_standby(Moment::ZERO);
+        watch.on_answer(5, &RouteWait::default(), Moment::ZERO);
+        watch.on_subscribed(Moment::ZERO);
+        assert_eq!(watch.awaited(), Some(Awaited::Delivery(5)));
     }
 
     #[test]

@@ -304,7 +304,7 @@ impl<'a> Channel<'a> {
             Answer::Inspected(obstacle) => self.on_inspected(obstacle),
             Answer::Subscribed(Ok(inlet)) => {
                 self.inlet = Some(inlet);
-                self.watch = QueueWatch::new(task.services.clock.now());
+                self.watch.on_subscribed(task.services.clock.now());
                 self.connection.mark_unchanged();
                 self.consumer.on_subscribed(task.services.clock.now());
             }

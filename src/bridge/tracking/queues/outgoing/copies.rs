@@ -156,7 +156,8 @@ impl Copies {
         for copy in positions.iter().filter_map(|position| self.in_transit.remove(position)) {
             self.kept.push_back(copy);
             if copy.state == CopyState::Answered {
-                self.answered = self.kept.len();
+                // A tick since its answer has taken an earlier request for the beginning of a silence.
+                (self.answered, self.silent_since) = (self.kept.len(), None);
             }
         }
         self.last_kept = now;

@@ -50,6 +50,18 @@ fn a_later_answer_releases_the_copies_before_it() {
 }
 
 #[test]
+fn an_answer_that_precedes_its_session_acknowledgment_ends_a_silence() {
+    let mut copies = Copies::default();
+    assert_eq!(send(&mut copies, [1], 0), [1]);
+    assert!(copies.on_send(row(2), id(2), false, at(60)));
+    copies.on_answer(id(2));
+    copies.on_tick(false, at(61));
+    copies.on_kept(&[row(2)], at(61));
+    assert_eq!(decide(&mut copies, 62).in_doubt, [row(1)]);
+    assert_eq!(copies.silence(), None);
+}
+
+#[test]
 fn the_copies_on_both_sides_of_an_unanswered_request_are_in_doubt() {
     let mut copies = Copies::default();
     send(&mut copies, 1..=2, 0);
