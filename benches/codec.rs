@@ -7,7 +7,7 @@ use std::hint::black_box;
 
 use bytes::{Bytes, BytesMut};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use mqbridge::mqqb::wire::{
+use msmq::wire::{
     DeliveryMode, FormatName, Frame, FrameSplitter, Guid, MAX_PACKET_SIZE, MessageId, Packet, QueueField,
     SecurityHeader, SecurityItem, SessionHeader, TransactionHeader, TxSequenceId, UserMessage, WideText,
     append_session_header,

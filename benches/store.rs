@@ -10,14 +10,13 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{Guid, MessageId};
 use mqbridge::store::{NewMessage, QueueId, Reader, Store, StoreOptions};
+use msmq::wire::{Guid, MessageId};
 
 const KIB: usize = 1024;
 

@@ -14,7 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::Connector;
+use keys::KeySource;
+use msmq::net::{Clock, ListenError, SessionLimits, StopSwitch};
+use reload::{DirectorySource, ReloadTask};
 use rustix::process::DumpableBehavior;
+use state::State;
+use systemd::SystemdNotifier;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
@@ -29,13 +34,8 @@ use crate::config::{
 };
 use crate::directory::file::FileDirectory;
 use crate::identity::{IDENTITY_FILE, IdentityError};
-use crate::net::{Clock, ListenError, SessionLimits, StopSwitch};
 use crate::store::{StoreError, StoreOptions};
 use crate::telemetry::log::LogHandle;
-use keys::KeySource;
-use reload::{DirectorySource, ReloadTask};
-use state::State;
-use systemd::SystemdNotifier;
 
 /// A factory that builds a connector from its configuration. The binary supplies it, since it links the concrete
 /// connectors.

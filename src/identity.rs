@@ -19,26 +19,21 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+pub use card::{FormerKeyCard, IdentityCard, PublicKeyCard};
+use certificate::CERTIFICATE_FILE;
+use files::{create_once, remove_leftovers, sync_directory};
+pub use inspection::inspect_state;
 use jiff::Timestamp;
+pub(crate) use modes::{configured_keys, repair_modes};
+use msmq::wire::Guid;
+pub use private_keys::{FormerKey, PrivateKeys, PublishedKey};
 use rand::CryptoRng;
+pub(crate) use rotation::LastCopy;
+pub use rotation::{FormerKeySelector, KeyLock, RetiredKey, RotationError, RotationResult, new_key_file};
 use serde::{Deserialize, Serialize};
 
 use crate::config::files::{MAX_FILE_SIZE, read_any};
-use crate::mqqb::wire::Guid;
 use crate::security::{KeyError, Keyring, PrivateKey, Provider};
-
-pub use card::{FormerKeyCard, IdentityCard, PublicKeyCard};
-pub use inspection::inspect_state;
-pub(crate) use modes::{configured_keys, repair_modes};
-pub use private_keys::{FormerKey, PrivateKeys, PublishedKey};
-pub(crate) use rotation::LastCopy;
-pub use rotation::{FormerKeySelector, KeyLock, RetiredKey, RotationError, RotationResult, new_key_file};
-
-use certificate::CERTIFICATE_FILE;
-use files::{create_once, remove_leftovers, sync_directory};
-
-#[doc(hidden)]
-pub use crate::compat::names::identity::*;
 
 /// Name of the file in the state directory that holds the GUID.
 pub const IDENTITY_FILE: &str = "identity";

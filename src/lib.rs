@@ -2,7 +2,6 @@
 //!
 //! | Module | Responsibility |
 //! | --- | --- |
-//! | [`mqqb`], [`net`] | the MSMQ binary protocol, and its sessions over TCP |
 //! | [`security`] | signatures, encryption and access lists |
 //! | [`directory`] | users, machines and queues, from a file or Active Directory |
 //! | [`identity`] | this queue manager's GUID, keys and certificate |
@@ -21,7 +20,6 @@ extern crate self as mqbridge;
 pub mod admin;
 pub mod bridge;
 pub mod commands;
-mod compat;
 pub mod config;
 pub mod daemon;
 pub mod directory;
@@ -35,12 +33,3 @@ pub mod security;
 pub mod store;
 pub mod telemetry;
 mod version;
-
-#[doc(hidden)]
-pub use compat::cli;
-pub use msmq::net;
-
-/// The MSMQ binary protocol, from the crate [`msmq`].
-pub mod mqqb {
-    pub use msmq::{Moment, remote, sequence, session, timers, wire};
-}

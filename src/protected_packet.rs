@@ -1,9 +1,9 @@
 //! The one check that a message for another machine has the protection that its route demands.
 
 use bytes::Bytes;
+use msmq::wire::UserMessage;
 
 use crate::config::{Protection, ReturnRoute};
-use crate::mqqb::wire::UserMessage;
 use crate::security::Cipher;
 
 /// The least protection that a message must have.

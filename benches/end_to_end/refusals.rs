@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use mqbridge::mqqb::session::SendToken;
+use msmq::session::SendToken;
 
 use super::TIMEOUT;
 use super::daemon::{Bridge, route};

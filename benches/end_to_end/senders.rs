@@ -6,12 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use mqbridge::mqqb::session::{SendToken, SessionSettings};
-use mqbridge::mqqb::wire::{
-    DeliveryMode, DirectField, Guid, MessageId, QueueField, SecurityItem, UserMessage, WideText,
-};
-use mqbridge::net::{Clock, OutgoingSession, dial};
 use mqbridge::security::{BodyEncryptionKey, Cipher, Provider, PublicKey};
+use msmq::net::{Clock, OutgoingSession, dial};
+use msmq::session::{SendToken, SessionSettings};
+use msmq::wire::{DeliveryMode, DirectField, Guid, MessageId, QueueField, SecurityItem, UserMessage, WideText};
 use rand::Rng;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpSocket};

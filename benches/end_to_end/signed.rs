@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use mqbridge::mqqb::wire::{SecurityHeader, UserMessage};
 use mqbridge::security::{HashAlgorithm, SignatureForm, SignatureVersion, Signer};
+use msmq::wire::{SecurityHeader, UserMessage};
 
 use super::back;
 use super::figures::{Cells, Figures, Table};

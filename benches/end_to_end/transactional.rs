@@ -9,12 +9,12 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use lapin::types::{AMQPValue, FieldTable};
-use mqbridge::mqqb::session::SessionSettings;
-use mqbridge::mqqb::wire::{DeliveryMode, FinalAckBody, Guid, TransactionHeader, TxSequenceId, UserKind};
-use mqbridge::net::{
+use msmq::net::{
     Clock, LinkSettings, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SendRequest, SessionHandler,
     SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle, StopSwitch,
 };
+use msmq::session::SessionSettings;
+use msmq::wire::{DeliveryMode, FinalAckBody, Guid, TransactionHeader, TxSequenceId, UserKind};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 

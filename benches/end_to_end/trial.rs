@@ -1,7 +1,7 @@
 //! One measurement: machines send through a bridge until the broker's queue has every message.
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::UserMessage;
+use msmq::wire::UserMessage;
 use tokio::task::JoinSet;
 
 use super::daemon::{Bridge, route};

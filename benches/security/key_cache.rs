@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use criterion::Criterion;
-use mqbridge::mqqb::Moment;
-use mqbridge::mqqb::wire::{Guid, SecurityItem, UserMessage};
 use mqbridge::security::{
     CacheLimits, Cipher, EncryptedBody, KeyCache, Keyring, Lookup, ProvenKey, Provider, UnwrappedKeys,
 };
+use msmq::Moment;
+use msmq::wire::{Guid, SecurityItem, UserMessage};
 
 use super::{key, message, policy, sealing_key};
 

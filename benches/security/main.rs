@@ -11,11 +11,11 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use mqbridge::mqqb::wire::{FormatName, Guid, MessageId, QueueField, UserMessage};
 use mqbridge::security::{
     Authenticity, BodyEncryptionKey, Certificate, Cipher, CipherPolicy, ClearBody, EncryptedBody, HashAlgorithm,
     Keyring, PrivateKey, Provider, SignatureForm, SignaturePolicy, SignatureVersion, Signer,
 };
+use msmq::wire::{FormatName, Guid, MessageId, QueueField, UserMessage};
 
 /// The allocator of the program.
 #[global_allocator]

@@ -9,8 +9,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use criterion::Criterion;
-use mqbridge::mqqb::wire::SecurityItem;
 use mqbridge::security::{EncryptedBody, Keyring};
+use msmq::wire::SecurityItem;
 use rand::{Rng, RngExt};
 use rsa::Pkcs1v15Encrypt;
 use rsa::pkcs8::DecodePrivateKey;

@@ -11,6 +11,3 @@ pub(crate) mod resend;
 pub mod socket;
 pub(crate) mod stored_names;
 pub(crate) mod tap;
-
-#[doc(hidden)]
-pub use crate::compat::admin::*;

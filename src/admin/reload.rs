@@ -172,9 +172,3 @@ fn write_differences(f: &mut fmt::Formatter<'_>, what: &str, differences: &Chang
     }
     Ok(())
 }
-
-#[doc(hidden)]
-pub use crate::compat::admin_reload::*;
-
-#[doc(hidden)]
-pub use crate::compat::names::admin_reload::*;

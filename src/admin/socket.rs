@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use msmq::net::Stop;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -21,7 +22,8 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::pin::{self, PinRequest};
-use super::queues::{self, order::QueueOrder};
+use super::queues::order::QueueOrder;
+use super::queues::{self};
 use super::read_gate::BlockingReadGate;
 use super::reload::{ReloadAnswer, ReloadReply};
 use super::resend::{self, ResendRequest};
@@ -29,11 +31,7 @@ use super::stored_names::{self, NamesRequest};
 use super::tap::{self, TapRequest};
 use crate::bridge::{Audience, BridgeView, StatusReport, Stopping};
 use crate::config::LogLevel;
-use crate::net::Stop;
 use crate::telemetry::log::LogHandle;
-
-#[doc(hidden)]
-pub use crate::compat::names::admin_socket::*;
 
 /// A request on the control socket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,7 +15,6 @@ mod to_msmq;
 mod tracking;
 pub mod translate;
 
-pub use crate::config::own_names::{OwnName, OwnNames};
 pub use encryption::decryptor::{BodyDecryptor, DecryptionStats};
 pub(crate) use encryption::key_use::KeyUse;
 pub use encryption::protector::{Credentials, MessageProtector};
@@ -78,5 +77,4 @@ pub use tracking::queues::outgoing::OutgoingQueues;
 pub use tracking::queues::outgoing::state::OutgoingState;
 pub use tracking::queues::outgoing::status::OutgoingStatus;
 
-#[doc(hidden)]
-pub use crate::compat::names::bridge::*;
+pub use crate::config::own_names::{OwnName, OwnNames};

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use connector_api::{BrokerEntity, Connector, FaultKind, InletError};
+use msmq::wire::QueuePath;
 use serde_json::{Map, Value, json};
 
 use self::overview::Promises;
@@ -24,11 +25,9 @@ use crate::config::{
     Acknowledge, Config, DirectoryConfig, Privacy, Problem, Problems, Route, SecurityMode, Settings, Severity,
     SummaryScope,
 };
-use crate::daemon::configuration::read;
-use crate::daemon::configuration::references;
+use crate::daemon::configuration::{read, references};
 use crate::daemon::{MakeConnector, STORE_FILE, connectors, require_finished_restore};
 use crate::identity::inspect_state;
-use crate::mqqb::wire::QueuePath;
 use crate::store::recovery::{self, Compatibility};
 
 /// Replaces the advice to declare: RabbitMQ would refuse an endpoint whose queue the bridge has created.

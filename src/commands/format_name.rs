@@ -1,6 +1,7 @@
 //! Parses a format name on the command line, where an unquoted one has lost its backslashes to the shell.
 
-use crate::mqqb::wire::{FormatName, FormatNameError};
+use msmq::wire::{FormatName, FormatNameError};
+
 use crate::telemetry::text::shell_quoted;
 
 pub(super) fn parse(text: &str) -> Result<FormatName, String> {

@@ -4,9 +4,9 @@ mod action;
 pub(crate) mod check;
 pub(crate) mod completions;
 mod config_file;
-pub(crate) mod configuration;
+pub mod configuration;
 pub(crate) mod context;
-pub(crate) mod decode;
+pub mod decode;
 pub(crate) mod directory;
 mod files;
 mod format_name;
@@ -24,13 +24,13 @@ mod printed_body;
 mod problem_report;
 mod progress;
 mod pulling_route;
-pub(crate) mod queue;
+pub mod queue;
 mod receive;
 pub(crate) mod reload;
 pub(crate) mod route;
 pub(crate) mod run;
-pub(crate) mod send;
-pub(crate) mod status;
+pub mod send;
+pub mod status;
 mod store;
 mod tap;
 pub(crate) mod version;
@@ -43,9 +43,11 @@ use clap::{Parser, Subcommand};
 use self::check::CheckArgs;
 use self::completions::CompletionsArgs;
 use self::configuration::JsonArgs;
+pub use self::context::{CommandContext, Exit};
 use self::decode::DecodeArgs;
 use self::directory::DirectoryArgs;
 use self::init::InitArgs;
+pub use self::invocation::Invocation;
 use self::key::KeyArgs;
 use self::man::ManualArgs;
 use self::output::TextOnly;
@@ -57,12 +59,6 @@ use self::send::SendArgs;
 use self::status::StatusArgs;
 use self::version::{VERSION, VersionArgs};
 use crate::daemon::MakeConnector;
-
-pub use self::context::{CommandContext, Exit};
-pub use self::invocation::Invocation;
-
-#[doc(hidden)]
-pub use crate::compat::names::commands::*;
 
 const ABOUT: &str = "An MSMQ queue manager for Linux that bridges to RabbitMQ";
 const AFTER_HELP: &str = "\

@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+use msmq::net::Clock;
+use msmq::wire::{Guid, QueuePath};
+
 use super::context::CommandContext;
 use crate::bridge::QueueProbe;
 use crate::config::machines::PullSource;
@@ -9,8 +12,6 @@ use crate::config::machines::queue::PulledQueueError;
 use crate::config::problem::{Quoted, suggestion};
 use crate::config::{self, Settings};
 use crate::identity::Identity;
-use crate::mqqb::wire::{Guid, QueuePath};
-use crate::net::Clock;
 
 /// A pulling route, and the queue on its machine that a command looks into.
 #[derive(Clone, Debug)]

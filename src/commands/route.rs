@@ -11,8 +11,14 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
+use msmq::net::Clock;
+use msmq::wire::{DirectName, FormatName, Guid, Protocol, Sid};
 use serde_json::json;
 
+pub use self::import::ImportArgs;
+pub(super) use self::import::PullImportArgs;
+pub(super) use self::rehearse::RehearseArgs;
+pub(super) use self::resend::ResendArgs;
 use super::configuration::{ConfigArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
 use super::format_name;
@@ -32,13 +38,6 @@ use crate::directory::Directory;
 use crate::directory::file::{FileDirectory, Snapshot};
 use crate::directory::ldap::LdapDirectory;
 use crate::identity::Identity;
-use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol, Sid};
-use crate::net::Clock;
-
-pub use self::import::ImportArgs;
-pub(super) use self::import::PullImportArgs;
-pub(super) use self::rehearse::RehearseArgs;
-pub(super) use self::resend::ResendArgs;
 
 /// Arguments of `route`.
 #[derive(Args, Clone, Debug)]
@@ -169,7 +168,7 @@ fn path_name(text: &str) -> Result<FormatName, String> {
     if machine.is_empty() {
         return Err(format!("\"{text}\" begins with a backslash; write private$\\NAME or MACHINE\\private$\\NAME"));
     }
-    let queue = queue.parse().map_err(|error: crate::mqqb::wire::FormatNameError| error.to_string())?;
+    let queue = queue.parse().map_err(|error: msmq::wire::FormatNameError| error.to_string())?;
     Ok(FormatName::Direct(DirectName { protocol: Protocol::Os, address: machine.to_owned(), queue }))
 }
 

@@ -1,9 +1,10 @@
 //! Warns of security settings that refuse every message, or a kind of message that the route seems to accept.
 
+use msmq::wire::SenderId;
+
 use super::route::{Authenticate, MsmqSource, Privacy, Route, SecurityMode};
 use super::strength::Hash;
 use super::{RouteOptions, Settings};
-use crate::mqqb::wire::SenderId;
 use crate::security::Groups;
 
 /// Returns the key and the text of each warning.

@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use msmq::wire::{FormatName, Guid};
+
 use super::files::FileUse;
 use super::problem::Quoted;
 use super::process::QueueManagerConfig;
@@ -11,7 +13,6 @@ use super::queue_name::is_with_domain;
 use super::raw::Section;
 use super::route::{Privacy, Route, SecurityMode};
 use super::{Config, Settings};
-use crate::mqqb::wire::{FormatName, Guid};
 
 /// Maximum length of a computer account's name.
 const MAX_NAME: usize = 15;

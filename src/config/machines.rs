@@ -10,9 +10,10 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use msmq::wire::{DirectName, FormatName, QueuePath};
+
 use super::PasswordSource;
 use super::values::Time;
-use crate::mqqb::wire::{DirectName, FormatName, QueuePath};
 
 /// The prefix of a pulling route's queue in the store.
 pub(crate) const PULL_PREFIX: &str = "pull:";

@@ -70,6 +70,7 @@ pub use body::{BodyConversion, BodyPolicy};
 pub(crate) use body::{BodyReading, BodyWriting};
 pub(crate) use brokers::Brokers;
 pub use changes::{ActiveConfig, FileFingerprints};
+use connector::Connectors;
 pub(crate) use connector::ManagementConfig;
 pub use connector::{Amqp10Config, Amqp091Config, AnyConnector, ClientCertificate, ConnectorConfig, TlsFiles};
 pub(crate) use directory::USUAL_DIRECTORY;
@@ -79,14 +80,19 @@ pub(crate) use foreign::{ForeignComputer, ForeignComputers};
 pub use framework::{Framework, Unpack};
 pub(crate) use ledger::{LEDGER_BYTES, unopened_ledger};
 pub(crate) use log_options::{LogOptions, LogStyle};
+use machines::section::Machines;
+use msmq::wire::FormatName;
 pub(crate) use priority::PriorityRule;
+use problem::Quoted;
 pub use problem::{Problem, Problems, Severity};
+use process::ProcessSections;
 pub use process::{
     AdminConfig, HttpConfig, KeyCacheConfig, KeysConfig, LogConfig, LogFormat, LogLevel, ParseLogLevelError,
     QueueManagerConfig, StoreConfig,
 };
 pub(crate) use properties::{AmqpProperties, Correlation, fill};
 pub use queue_name::check_sub_queue;
+use raw::{Context, Document};
 pub(crate) use replies::{ReplyOptions, ResponseQueue};
 pub(crate) use resolved::UnroutablePolicy;
 pub use return_route::{
@@ -96,6 +102,7 @@ pub use route::{
     Accepts, Acknowledge, AmqpTarget, Authenticate, Expiry, ExtensionPolicy, FailureDestination, MsmqSource, OnQuota,
     Privacy, Reseal, ResealForm, Route, SecurityMode, Unroutable,
 };
+use route::{AnyRoute, RouteContext, RouteDraft};
 pub(crate) use routing_key::BODY_CLASS;
 pub use routing_key::{BadRoutingKey, Placeholder, RoutingKeyTemplate};
 pub(crate) use secrets::Secret;
@@ -110,17 +117,6 @@ pub(crate) use summary::SummaryScope;
 pub(crate) use target::TargetForm;
 pub use uri_source::{AmqpUri, UriSource};
 pub use values::{ParseQuantityError, parse_size, parse_time};
-
-use crate::mqqb::wire::FormatName;
-use connector::Connectors;
-use machines::section::Machines;
-use problem::Quoted;
-use process::ProcessSections;
-use raw::{Context, Document};
-use route::{AnyRoute, RouteContext, RouteDraft};
-
-#[doc(hidden)]
-pub use crate::compat::names::config::*;
 
 /// The main file of an installed bridge.
 pub(crate) const SYSTEM_FILE: &str = "/etc/mqbridge/mqbridge.toml";

@@ -2,10 +2,11 @@
 
 use std::net::IpAddr;
 
+use msmq::wire::{DirectName, FormatName, Protocol, QueuePath};
+
 use super::machine_address::{Host, MachineAddress};
 use super::queue_name::after;
 use super::queue_name_error::Misspelling;
-use crate::mqqb::wire::{DirectName, FormatName, Protocol, QueuePath};
 
 /// How AMQP 1.0, JMS and STOMP begin the name of a queue, and that of an exchange or topic.
 pub(super) const QUEUE_PREFIXES: [&str; 4] = ["/queues/", "/queue/", "/amq/queue/", "queue://"];

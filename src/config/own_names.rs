@@ -4,8 +4,9 @@ use std::collections::HashMap;
 use std::fmt;
 use std::net::IpAddr;
 
+use msmq::wire::{DirectName, Protocol};
+
 use crate::config::queue_name::is_with_domain;
-use crate::mqqb::wire::{DirectName, Protocol};
 
 /// All names and addresses that refer to this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,8 +122,9 @@ fn address(text: &str) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
+    use msmq::wire::FormatName;
+
     use super::*;
-    use crate::mqqb::wire::FormatName;
 
     fn mean(own: &OwnNames, direct: &str) -> bool {
         own.mean(&FormatName::parse_direct(direct).unwrap(), "10.9.8.7".parse().unwrap())

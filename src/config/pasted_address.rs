@@ -3,10 +3,11 @@
 //!
 //! The broker would accept most such addresses as names, and the messages would then wait where no endpoint reads.
 
+use msmq::wire::FormatName;
+
 use super::name_doubts::{EXCHANGE_PREFIXES, QUEUE_PREFIXES, has_placeholder, has_wildcard, name_after};
 use super::problem::Quoted;
 use super::raw::{Located, Section};
-use crate::mqqb::wire::FormatName;
 
 /// What a key names in the broker.
 #[derive(Clone, Copy, PartialEq, Eq)]

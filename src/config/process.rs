@@ -7,14 +7,14 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::mqqb::wire::MAX_PACKET_SIZE;
-use crate::security::{KeyCache, Keyring, Provider, PublicKey};
+use msmq::wire::MAX_PACKET_SIZE;
 
 use super::directory::{self, DirectoryConfig};
 use super::files::FileUse;
 use super::log_options::LogOptions;
 use super::problem::Quoted;
 use super::raw::{Located, Section};
+use crate::security::{KeyCache, Keyring, Provider, PublicKey};
 
 /// `[queue_manager]`: the bridge's identity and settings as an MSMQ queue manager.
 #[derive(Clone, Debug, PartialEq, Eq)]

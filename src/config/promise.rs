@@ -2,13 +2,13 @@
 
 use std::fmt;
 
+use msmq::wire::FormatName;
 use serde::Serialize;
 
 use super::{
     Accepts, Acknowledge, Delivery, Destination, Expiry, ReturnOptions, ReturnRoute, Route, RouteOptions, Settings,
     UnroutablePolicy,
 };
-use crate::mqqb::wire::FormatName;
 
 /// Each list has all the events that can break that part of the promise.
 #[derive(Clone, Debug, Serialize)]

@@ -1,10 +1,11 @@
 //! The properties that a route gives its messages: `to.headers`, `to.type`, `to.message_id` and `to.correlation_id` for a
 //! broker, and `to.label` for MSMQ.
 
+use msmq::wire::MessageProperties;
+
 use super::problem::Quoted;
 use super::raw::Section;
 use super::routing_key::{BODY_CLASS, Placeholder};
-use crate::mqqb::wire::MessageProperties;
 
 /// Names and types are short strings (AMQP 0-9-1, 4.2.5.3).
 const SHORT_STRING: usize = 255;

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crate::mqqb::wire::{FormatName, Protocol, QueuePath, QueueSuffix, SystemQueue};
+use msmq::wire::{FormatName, Protocol, QueuePath, QueueSuffix, SystemQueue};
 
 use super::machine_address::MachineAddress;
 use super::problem::{Escaped, Quoted, breaks_lines, with_backslash};

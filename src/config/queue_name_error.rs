@@ -1,7 +1,8 @@
 //! The errors of parsing a queue name. The `String` fields hold the name as it was written.
 
+use msmq::wire::FormatNameError;
+
 use super::problem::{Escaped, Quoted};
-use crate::mqqb::wire::FormatNameError;
 
 /// Why a text does not name a local queue that can be sent to.
 #[derive(Debug, thiserror::Error)]

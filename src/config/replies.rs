@@ -3,14 +3,16 @@
 use std::cell::LazyCell;
 use std::time::Duration;
 
-use super::machines::{self, section::Machines};
+use msmq::wire::{DirectName, FormatName, Protocol};
+
+use super::machines::section::Machines;
+use super::machines::{self};
 use super::problem::{Problem, Severity};
 use super::process::QueueManagerConfig;
 use super::queue_name_error::QueueNameError;
 use super::raw::Section;
 use super::values::Time;
 use super::{Brokers, Config, Options, ReturnRoute, Route, queue_name};
-use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
 /// A day more than a request may take to reach its queue by default.
 const TIMEOUT: Duration = Duration::from_hours(5 * 24);

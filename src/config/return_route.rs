@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use crate::mqqb::wire::{FormatName, Protocol, QueuePath, QueueSuffix};
+use msmq::wire::{FormatName, Protocol, QueuePath, QueueSuffix};
 
 use super::body::{BodyConversion, BodyWriting};
 use super::connector::Connectors;
@@ -412,7 +412,7 @@ fn destination(text: &str, machine: Option<&QueueManagerConfig>) -> Result<Desti
         return Ok(Destination::ReplyTo);
     }
     check_destination(text)?;
-    let name: FormatName = text.parse().map_err(|error: crate::mqqb::wire::FormatNameError| error.to_string())?;
+    let name: FormatName = text.parse().map_err(|error: msmq::wire::FormatNameError| error.to_string())?;
     // No queue can have such a name, so a warning would only lose messages.
     if let FormatName::Direct(direct) = &name
         && let QueuePath::Public { name: queue, .. } | QueuePath::Private { name: queue, .. } = &direct.queue

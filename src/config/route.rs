@@ -1,7 +1,7 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use crate::mqqb::wire::{FormatName, Guid, QueuePath};
+use msmq::wire::{FormatName, Guid, QueuePath};
 
 use super::body::{BodyConversion, BodyReading};
 use super::connector::{Connectors, is_name};
@@ -13,10 +13,8 @@ use super::machines::section::Machines;
 use super::machines::source::{self, PullDraft, PullingRoute};
 use super::priority::PriorityRule;
 use super::problem::{Escaped, Quoted, Severity, suggestion};
-use super::process::LogLevel;
-use super::process::QueueManagerConfig;
+use super::process::{LogLevel, QueueManagerConfig};
 use super::properties::AmqpProperties;
-use super::queue_name;
 use super::raw::{Context, Document, Located, Section};
 use super::replies::ResponseQueue;
 use super::return_route::{self, ReturnRoute};
@@ -26,7 +24,7 @@ use super::settings::{ReturnOptions, RouteOptions};
 use super::shared::Shared;
 use super::strength::{CipherChoice, Hash, Signature, read_key_forms};
 use super::target::{Place, TargetForm};
-use super::topology;
+use super::{queue_name, topology};
 
 /// A route from an MSMQ queue of this machine to a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
-use crate::mqqb::wire::Sid;
-use crate::security::{Access, AccessEntry, AccessList, Trustee};
+use msmq::wire::Sid;
 
 use super::problem::{Quoted, breaks_lines, with_backslash};
 use super::raw::{Located, Section};
+use crate::security::{Access, AccessEntry, AccessList, Trustee};
 
 /// `from.senders`: the senders that a route admits.
 #[derive(Clone, Debug, PartialEq, Eq)]

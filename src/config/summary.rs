@@ -2,8 +2,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use connector_api::QueueDeclaration;
-
-use crate::mqqb::wire::{DirectName, FormatName, Protocol};
+use msmq::wire::{DirectName, FormatName, Protocol};
 
 use super::files::meant_as;
 use super::problem::Escaped;
@@ -17,9 +16,8 @@ use super::route::{
 };
 use super::senders::Senders;
 use super::strength::Signature;
-use super::topology;
 use super::values::{Size, Time};
-use super::{Config, DirectoryConfig, Options, ReturnOptions, RouteOptions, Settings, Unpack, UriSource};
+use super::{Config, DirectoryConfig, Options, ReturnOptions, RouteOptions, Settings, Unpack, UriSource, topology};
 
 /// A readable summary of a [`Config`], with canonical names and defaults, and without secrets.
 pub struct Summary<'a>(pub &'a Config);

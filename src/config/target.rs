@@ -2,14 +2,13 @@
 
 use std::fmt;
 
-use super::address;
 use super::connector::BrokerKind;
 use super::pasted_address::{self, BrokerName};
 use super::properties::require_schema;
 use super::raw::Section;
-use super::reply_to;
 use super::route::AmqpTarget;
 use super::routing_key::{Placeholder, RoutingKeyTemplate};
+use super::{address, reply_to};
 
 /// How a route names its target. Each [kind of broker](BrokerKind) takes one of these forms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

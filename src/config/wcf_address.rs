@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
+use msmq::wire::{FormatName, QueuePath};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::queue_name::after;
-use crate::mqqb::wire::{FormatName, QueuePath};
 
 const RESERVED_IN_PATH: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/').remove(b'$').remove(b'@');

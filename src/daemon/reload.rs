@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use connector_api::Connector;
 use futures_util::FutureExt;
+use msmq::net::Clock;
 use tokio::signal::unix::Signal;
 
 use super::keys::KeySource;
@@ -23,7 +24,6 @@ use crate::directory::Directory;
 use crate::directory::cached::CachedDirectory;
 use crate::directory::file::FileDirectory;
 use crate::directory::ldap::LdapDirectory;
-use crate::net::Clock;
 use crate::security::Keyring;
 use crate::telemetry::ReloadFailure;
 use crate::telemetry::log::LogHandle;

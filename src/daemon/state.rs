@@ -8,11 +8,12 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
+use msmq::wire::Guid;
+
 use super::{DaemonError, STORE_FILE, store_options};
 use crate::config::Config;
 use crate::config::files::{MAX_FILE_SIZE, read_any};
 use crate::identity::{CreatedParts, IDENTITY_FILE, Identity};
-use crate::mqqb::wire::Guid;
 use crate::store::{Store, watermark};
 use crate::telemetry::LostState;
 use crate::version::VERSION;

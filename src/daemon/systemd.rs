@@ -1,20 +1,19 @@
 //! Notifies systemd of readiness, status, reloads, shutdown and liveness (`sd_notify(3)`, `Type=notify`). Does nothing
 //! without systemd.
 
-use std::env;
 use std::ffi::OsString;
-use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{env, io};
 
+use msmq::net::{Clock, Stop};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::bridge::BridgeView;
-use crate::net::{Clock, Stop};
 use crate::store::WriterLiveness;
 
 /// How often the line that `systemctl status` shows is updated.

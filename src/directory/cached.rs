@@ -20,6 +20,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use lru::LruCache;
 use mqbridge_backoff::Exponential;
+use msmq::Moment;
+use msmq::net::Clock;
+use msmq::wire::{Guid, SenderId, Sid};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
@@ -27,9 +30,6 @@ use super::{
     AccountState, Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User,
     UserDetail, UserKey, UserQuery,
 };
-use crate::mqqb::Moment;
-use crate::mqqb::wire::{Guid, SenderId, Sid};
-use crate::net::Clock;
 
 /// A caching wrapper around a directory. Cheap to clone; clones share the cache.
 #[derive(Clone)]

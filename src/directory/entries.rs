@@ -5,11 +5,11 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use md5::{Digest, Md5};
+use msmq::wire::{Guid, QueuePath, Sid};
 
 pub(super) use crate::config::machine_address::is_host_name;
 pub use crate::config::machine_address::{Host, MachineAddress, ParseMachineAddressError};
 use crate::config::queue_name::check_name;
-use crate::mqqb::wire::{Guid, QueuePath, Sid};
 use crate::security::{AccessList, Cipher, Hex, Provider, PublicKey};
 
 /// A user (`User`, MS-MQDMPR 3.1.1.15).

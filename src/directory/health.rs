@@ -1,7 +1,8 @@
 //! Reachability and cache status of a directory.
 
+use msmq::Moment;
+
 use super::cached::CacheReport;
-use crate::mqqb::Moment;
 
 /// Status of a directory: its kind, reachability and cache counters.
 #[derive(Clone, Debug, PartialEq, Eq)]

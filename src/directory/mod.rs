@@ -29,24 +29,19 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
-
-use crate::mqqb::wire::{Guid, SenderId, Sid};
-
 pub(crate) use account_state::AccountRules;
 pub use account_state::AccountState;
 pub use entries::{
     CertificateDigest, Host, Machine, MachineAddress, NoKey, NotAPathName, ParseMachineAddressError, PathName,
     PrivacyLevel, PublicKeys, Queue, User, digest,
 };
+use futures_util::future::BoxFuture;
 pub use health::{DirectoryHealth, Reachability};
+use msmq::wire::{Guid, SenderId, Sid};
 pub use registration_status::RegistrationStatus;
 pub(crate) use remedy::{remedy_for_unknown_destination, remedy_for_unknown_machine};
 pub use user_query::UserQuery;
 pub(crate) use user_query::{UserDetail, UserKey};
-
-#[doc(hidden)]
-pub use crate::compat::names::directory::*;
 
 /// A source of users, machines and queues.
 ///

@@ -1,7 +1,8 @@
 //! Compares the bridge's own GUIDs with those registered in a directory.
 
+use msmq::wire::Guid;
+
 use super::{Machine, PathName, Queue};
-use crate::mqqb::wire::Guid;
 
 /// Whether one of the bridge's own objects is registered in an external directory with the expected GUID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use crate::mqqb::wire::FormatName;
+use msmq::wire::FormatName;
 
 /// Returns the remedy for a computer name or address. `is_domain` means that the directory is Active Directory.
 pub(crate) fn remedy_for_unknown_machine(host: &str, is_domain: bool) -> &'static str {

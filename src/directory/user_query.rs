@@ -1,8 +1,9 @@
 //! Lookups of only what a check needs to know about a user. The rest may need a domain that is unreachable, or a right
 //! that the bridge lacks, and must not delay the message.
 
+use msmq::wire::Sid;
+
 use super::CertificateDigest;
-use crate::mqqb::wire::Sid;
 use crate::security::AccessList;
 
 /// Selects a user, and the parts of its entry that the bridge needs.

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use jiff::Timestamp;
+use msmq::wire::Guid;
 use rand::Rng;
 
 use super::files::replace;
 use super::{IDENTITY_FILE, Identity, IdentityError, render_file};
-use crate::mqqb::wire::Guid;
 
 impl Identity {
     /// Sets the queue manager's GUID. Senders then see a different machine, so the caller must hold

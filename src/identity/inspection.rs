@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use jiff::Timestamp;
+use msmq::wire::Guid;
 
 use super::modes::{configured_keys, keys_open_to_group};
 use super::private_keys::{former_file, numbers_in, read};
 use super::{Identity, IdentityError, KEY_FILE, PrivateKeys, is_absent};
 use crate::config::{Config, Problem, ReturnRoute, Severity};
-use crate::mqqb::wire::Guid;
 use crate::security::{Provider, PublicKey};
 
 /// Returns all errors and warnings for the state directory. Missing files are not reported, because they are created at

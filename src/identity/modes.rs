@@ -1,11 +1,10 @@
 //! Restores the modes of the bridge's own files. Kubernetes' `fsGroup` grants the group access to them when it mounts
 //! the volume.
 
-use std::fmt;
 use std::fs::{self, Metadata, OpenOptions, Permissions};
-use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
 use rustix::fs::OFlags;
 

@@ -1,10 +1,9 @@
 //! Key rotation: a new key is published, and the former one keeps decrypting messages until it is retired.
 
 use std::fs::{self, File};
-use std::io;
 use std::path::{Path, PathBuf};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use jiff::Timestamp;
 use rand::CryptoRng;

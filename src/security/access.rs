@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::mqqb::wire::{SenderId, Sid};
+use msmq::wire::{SenderId, Sid};
 
 /// The ordered list of who may send to a queue. The first matching entry decides; without a match, access is denied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

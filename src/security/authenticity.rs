@@ -3,12 +3,12 @@
 mod signed_hash;
 
 use bytes::Bytes;
+use msmq::wire::{UserMessage, WideText};
+use signed_hash::{SignaturePosition, SignedHash};
 
 use super::hash::Hasher;
 use super::signed_fields::{beginning, find_reading};
 use super::{Certificate, CertificateError, ClearBody, HashAlgorithm, SignatureLayout, SignatureVersion};
-use crate::mqqb::wire::{UserMessage, WideText};
-use signed_hash::{SignaturePosition, SignedHash};
 
 /// What Windows writes in place of a 1.0 signature if it signs only with a later version.
 const NO_SIGNATURE: [u8; 4] = [0; 4];

@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use msmq::wire::Guid;
 use rand::TryCryptoRng;
 use rsa::pkcs1v15::SigningKey;
 use rsa::pkcs8::der::asn1::{Any, BitString, UtcTime};
@@ -12,7 +13,8 @@ use rsa::pkcs8::der::{Decode, Encode, Tag};
 use rsa::pkcs8::spki::SubjectPublicKeyInfoOwned;
 use sha2::Digest;
 use x509_cert::attr::AttributeTypeAndValue;
-use x509_cert::builder::{Builder, CertificateBuilder, profile::BuilderProfile};
+use x509_cert::builder::profile::BuilderProfile;
+use x509_cert::builder::{Builder, CertificateBuilder};
 use x509_cert::certificate::TbsCertificate;
 use x509_cert::ext::pkix::{KeyUsage, KeyUsages};
 use x509_cert::ext::{Extension, ToExtension};
@@ -22,7 +24,6 @@ use x509_cert::spki::SubjectPublicKeyInfoRef;
 use x509_cert::time::{Time, Validity};
 
 use super::{HashAlgorithm, Hex, KeyError, PrivateKey, PublicKey};
-use crate::mqqb::wire::Guid;
 
 /// An X.509 certificate with an RSA key. Issuer and validity period are not checked here: as in MSMQ, the directory
 /// decides whose certificate it is. [`Trust`](super::Trust) checks both.

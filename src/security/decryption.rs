@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use msmq::wire::{Guid, UserMessage};
 use rand::TryCryptoRng;
 use subtle::{Choice, ConstantTimeEq};
 use zeroize::Zeroizing;
@@ -11,7 +12,6 @@ use zeroize::Zeroizing;
 use super::key_cache::KeyId;
 use super::simple_blob::SimpleBlob;
 use super::{Cipher, KeyFingerprint, KeyForm, Keyring, KnownKeyForms, PrivateKey, Provider};
-use crate::mqqb::wire::{Guid, UserMessage};
 
 /// A plaintext body: either never encrypted or successfully decrypted. Only [`ClearBody::of`] and [`EncryptedBody::open`]
 /// create it.

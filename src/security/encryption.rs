@@ -1,12 +1,12 @@
 use std::fmt;
 
 use bytes::Bytes;
+use msmq::wire::{SecurityHeader, SecurityItem, UserMessage};
 use rand::TryCryptoRng;
 use zeroize::Zeroizing;
 
 use super::simple_blob::SimpleBlob;
 use super::{Cipher, Provider, PublicKey};
-use crate::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 
 /// A symmetric key for one receiver, with its wrapped form (MS-MQQB 3.1.7.1.5). Reused for many bodies; see
 /// [`SendKeyCache`](super::SendKeyCache).

@@ -7,12 +7,11 @@ use aes_gcm::{Aes256Gcm, Nonce, Tag};
 use base64ct::{Base64UrlUnpadded, Encoding};
 use bytes::Bytes;
 use rand::TryCryptoRng;
+pub use received::{BadJwe, DecryptedJwe, ReceivedJwe};
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
 use super::{PrivateKey, PublicKey};
-
-pub use received::{BadJwe, DecryptedJwe, ReceivedJwe};
 
 /// A body in the compact form of JSON Web Encryption (RFC 7516), using RSA-OAEP-256 for the key and A256GCM for the
 /// content. Unlike MSMQ's own format, it is widely supported and detects tampering.

@@ -23,6 +23,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dashmap::Entry;
+use msmq::Moment;
+use msmq::wire::Guid;
 
 use self::evicted::EvictedKeys;
 pub(super) use self::machine::KeyId;
@@ -30,8 +32,6 @@ use self::machine::Usage;
 use self::shard::{Segment, Shard};
 use super::single_flight::{KeyUnwrapFuture, KeyUnwrapGuard, PendingKeyUnwraps};
 use super::{EncryptedBody, ProvenKey, UnwrappedKeys};
-use crate::mqqb::Moment;
-use crate::mqqb::wire::Guid;
 
 /// More shards would make hits collide less often, but an insertion visits all of them.
 const SHARDS: usize = 16;

@@ -43,6 +43,7 @@ pub use authenticity::{
 pub use certificate::{Certificate, CertificateError, UserCertificate};
 pub(crate) use cipher::KnownKeyForms;
 pub use cipher::{Cipher, KeyForm};
+use decryption::UnwrappedKey;
 pub use decryption::{
     CipherPolicy, ClearBody, DecryptError, EncryptedBody, EncryptionParameters, ProvenKey, UnwrappedKeys,
 };
@@ -64,8 +65,3 @@ pub use signing::{SignError, SignatureForm, Signer};
 pub(crate) use simple_blob::check_encryption;
 pub use single_flight::{KeyUnwrapFuture, KeyUnwrapGuard};
 pub use trust::{BadAuthority, ChainPosition, Trust, Trusted, Untrusted};
-
-use decryption::UnwrappedKey;
-
-#[doc(hidden)]
-pub use crate::compat::names::security::*;

@@ -1,9 +1,9 @@
 //! Verifies that the signing certificate belongs to the sender (MS-MQQB 3.1.5.8.3, second half).
 
 use bytes::Bytes;
+use msmq::wire::{Malformed, SecurityHeader, SenderId, UserMessage};
 
 use super::{Authenticity, Certificate};
-use crate::mqqb::wire::{Malformed, SecurityHeader, SenderId, UserMessage};
 
 /// The sender that a message claims, and whether its certificate is registered for that sender. The signature itself is
 /// not verified yet. Only [`ClaimedSender::of`] creates it.

@@ -1,9 +1,9 @@
 use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use msmq::wire::WideText;
 
 use super::Cipher;
-use crate::mqqb::wire::WideText;
 
 /// A cryptographic provider of Windows, which a message selects by its privacy level (MS-MQQB 3.1.5.8.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

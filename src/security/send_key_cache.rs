@@ -4,12 +4,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use lru::LruCache;
+use msmq::Moment;
+use msmq::wire::Guid;
 use rand::TryCryptoRng;
 
 use super::key_cache::lock;
 use super::{BodyEncryptionKey, Cipher, EncryptError, Provider, PublicKey};
-use crate::mqqb::Moment;
-use crate::mqqb::wire::Guid;
 
 /// Caches the symmetric keys generated for receivers (MS-MQQB 3.1.7.1.5), so that the receivers rarely need an RSA
 /// operation.

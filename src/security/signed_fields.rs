@@ -1,7 +1,8 @@
 //! The fields that a signature covers, as bytes (MS-MQMQ 2.5).
 
+use msmq::wire::{AddressList, FormatName, QueueField, UserHeader, UserMessage, WideText};
+
 use super::{FormatNameLists, QueueNames, SignatureLayout, SignatureVersion};
-use crate::mqqb::wire::{AddressList, FormatName, QueueField, UserHeader, UserMessage, WideText};
 
 /// Maximum bytes hashed after the body, across all layouts. Without a limit, a message with an extension of several
 /// megabytes could cost seconds.

@@ -1,9 +1,9 @@
 use bytes::Bytes;
+use msmq::wire::{Guid, SecurityHeader, SecurityItem, UserMessage, WideText};
 use rand::TryCryptoRng;
 
 use super::signed_fields::signed_bytes;
 use super::{Certificate, HashAlgorithm, PrivateKey, QueueNames, SignatureLayout, SignatureVersion};
-use crate::mqqb::wire::{Guid, SecurityHeader, SecurityItem, UserMessage, WideText};
 
 /// Signs messages with a private key and its certificate (MS-MQQB 3.1.7.1.4).
 ///

@@ -1,7 +1,7 @@
 use bytes::Bytes;
+use msmq::wire::UserMessage;
 
 use super::{Cipher, Provider, PublicKey};
-use crate::mqqb::wire::UserMessage;
 
 /// `bType` SIMPLEBLOB, `bVersion`, reserved.
 const PREFIX: [u8; 4] = [0x01, 0x02, 0x00, 0x00];

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use dashmap::{DashMap, Entry, VacantEntry};
+use msmq::wire::Guid;
 
 use super::UnwrappedKeys;
 use super::key_cache::{KeyId, lock};
-use crate::mqqb::wire::Guid;
 
 /// Identifies an encrypted key by its source machine and ID.
 type UnwrapId = (Guid, KeyId);

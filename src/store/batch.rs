@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use msmq::sequence::OrderCheck;
 use redb::{ReadableTable, Table, WriteTransaction};
 
 use super::broker_history::BrokerHistory;
@@ -30,7 +31,6 @@ use super::{
     BrokerMessageKey, DeliveryRecord, DeliveryUpdate, Enqueued, LetterOutcome, NewMessage, Note, Position, QueueId,
     Requeued, RowKey, SetAside, Shared, StoreError, StoredDelivery, StoredMessage, Stream, Transferred,
 };
-use crate::mqqb::sequence::OrderCheck;
 
 /// Whether the store's quota and the volume's reserve apply when a message is stored.
 #[derive(Clone, Copy, PartialEq, Eq)]

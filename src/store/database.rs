@@ -1,11 +1,10 @@
 //! Locates and opens the database.
 
-use std::fmt;
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, io};
 
 use redb::{BackendError, Builder, Database, DatabaseError, StorageBackend};
 

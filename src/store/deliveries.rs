@@ -6,12 +6,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
+use msmq::wire::{Guid, MessageId};
 use redb::{ReadableTable, Table};
 
 use super::engine_errors::DatabaseFailure;
 use super::request_queue::Request;
 use super::{NewMessage, Note, Position, QueueId, RequestRecord, Store, StoreError, answer, schema};
-use crate::mqqb::wire::{Guid, MessageId};
 use crate::protected_packet::ProtectedPacket;
 
 /// Persistent record of one delivery from a broker.

@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use msmq::wire::Guid;
+
 use super::{InSequence, Note, SequenceKey, Stream};
-use crate::mqqb::wire::Guid;
 
 /// Key range of the gaps in the `notes` table.
 pub(super) const KEYS: Range<&[u8]> = b"l"..b"m";
@@ -125,9 +126,10 @@ fn note((sequence, id): GapKey, value: Option<Vec<u8>>) -> Note {
 
 #[cfg(test)]
 mod tests {
+    use msmq::sequence::SequencePosition;
+    use msmq::wire::TxSequenceId;
+
     use super::*;
-    use crate::mqqb::sequence::SequencePosition;
-    use crate::mqqb::wire::TxSequenceId;
     use crate::store::ReturnAddress;
 
     fn message(sequence: u32, number: u32) -> InSequence {

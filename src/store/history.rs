@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::mqqb::wire::{Guid, MessageId};
+use msmq::wire::{Guid, MessageId};
 
 use super::schema::{HistoryKey, HistoryRow};
 
@@ -272,8 +272,9 @@ fn decode_row(row: &HistoryRow) -> (u32, u64, u64) {
 
 #[cfg(test)]
 mod tests {
+    use msmq::wire::Guid;
+
     use super::*;
-    use crate::mqqb::wire::Guid;
 
     const LIFETIME: u64 = 1800;
 

@@ -61,36 +61,34 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
+use msmq::sequence::{IncomingSequence, OrderCheck};
+use msmq::wire::MessageId;
 use redb::{ReadTransaction, ReadableDatabase};
 use tokio::sync::oneshot;
 
 use self::batch::WriterState;
+pub use self::broker_history::BrokerMessageDigest;
+pub use self::database::Medium;
 use self::database::{Engine, FileId, StoreLocation};
 use self::deferred::head::MemoryHeads;
+pub use self::deferred::{HeadState, Offer, OfferCallback, WritePolicy};
+pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, NewDelivery, ProtectedRow, RowKey, StoredDelivery};
 use self::depth::Queues;
 use self::engine_errors::{AFTER_DAMAGE, DatabaseFailure, catch_engine_panic};
 use self::health::WriteCounters;
-use self::liveness::WriterHeartbeat;
-use self::queue_names::QueueNames;
-use self::quota::StoreQuota;
-use self::reader::ReadFailure;
-use self::request_queue::{CloseRequest, CompletionCallback, Request, RequestQueue};
-use self::watermark::Provenance;
-use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
-use crate::mqqb::wire::MessageId;
-
-pub use self::broker_history::BrokerMessageDigest;
-pub use self::database::Medium;
-pub use self::deferred::{HeadState, Offer, OfferCallback, WritePolicy};
-pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, NewDelivery, ProtectedRow, RowKey, StoredDelivery};
 pub use self::health::{StoreCondition, VolumeSpace};
 pub use self::latest::LatestMessages;
+use self::liveness::WriterHeartbeat;
 pub use self::liveness::WriterLiveness;
 pub(crate) use self::notes::notes_in;
 pub use self::notes::{Note, NoteCategory, NoteEntry};
+use self::queue_names::QueueNames;
+use self::quota::StoreQuota;
+use self::reader::ReadFailure;
 pub use self::reader::Reader;
 pub(crate) use self::reader::RoutedMessage;
 pub use self::registry::queues_in;
+use self::request_queue::{CloseRequest, CompletionCallback, Request, RequestQueue};
 pub(crate) use self::requests::{CorrelationKey, RequestRecord, Requester};
 pub(crate) use self::requeue::{Change, Requeue, Requeued};
 pub use self::sequences::{InSequence, ReturnAddress, SequenceKey, SequenceState};
@@ -98,10 +96,8 @@ pub use self::stream::Stream;
 pub use self::transfer::{
     IfFull, OverflowAction, Reason, RetentionQueue, SetAside, Transfer, TransferItem, Transferred,
 };
+use self::watermark::Provenance;
 pub(crate) use self::watermark::Watermark;
-
-#[doc(hidden)]
-pub use crate::compat::names::store::*;
 
 /// Handle to the durable queues. Cheap to clone.
 ///

@@ -5,6 +5,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
+use msmq::wire::MessageId;
 use tokio::sync::Notify;
 
 use super::deferred::reservations::IdBlock;
@@ -13,7 +14,6 @@ use super::{
     QueueId, Reason, Refusal, RefusalKind, Requeue, Requeued, RetentionQueue, SetAside, StoreError, StoredDelivery,
     Stream, Transfer, Transferred,
 };
-use crate::mqqb::wire::MessageId;
 
 /// Maximum number of queued messages. Removals are not counted: they are bounded by the messages that readers have
 /// returned.

@@ -3,10 +3,10 @@
 //! A record is committed together with its request, so no reply can arrive before it is on disk.
 
 use bytes::{Buf, BufMut};
+use msmq::wire::MessageId;
 use redb::ReadableTable;
 
 use super::{Note, Store, StoreError, schema};
-use crate::mqqb::wire::MessageId;
 
 /// A value that a reply can have as its MSMQ correlation id.
 pub(crate) type CorrelationKey = [u8; MessageId::SIZE];

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use crate::mqqb::sequence::{IncomingSequence, OrderCheck, SequencePosition};
-use crate::mqqb::wire::{Guid, TxSequenceId};
+use msmq::sequence::{IncomingSequence, OrderCheck, SequencePosition};
+use msmq::wire::{Guid, TxSequenceId};
 
 use super::Stream;
 use super::gaps::Gaps;

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
+use msmq::sequence::{IncomingSequence, OrderCheck};
 
 use super::{InSequence, SequenceKey};
-use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
 
 /// The messages of one session. Once one fails to be stored, all later ones fail too, so that the sender retransmits
 /// them in order.

@@ -25,7 +25,6 @@ use super::deferred::pending::PendingMessages;
 use super::deferred::reservations::{self, IdReservations};
 use super::depth::{Queue, QueueLedger};
 use super::engine_errors::{DatabaseFailure, catch_engine_panic};
-use super::gaps;
 use super::history::DuplicateHistory;
 use super::queue_names::QueueNames;
 use super::quota::StoreQuota;
@@ -33,7 +32,7 @@ use super::request_queue::{CloseRequest, Request, WriterWork};
 use super::schema::{self, QueueRow};
 use super::sequences::Sequences;
 use super::watermark::Provenance;
-use super::{Shared, StoreError, StoreOptions};
+use super::{Shared, StoreError, StoreOptions, gaps};
 
 /// Interval at which the writer drains its queue during a back-off.
 const TICK: Duration = Duration::from_millis(25);

@@ -7,13 +7,14 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use msmq::wire::MessageClass;
+
 use super::counter_table::TableCounts;
 use super::pull::PullCounters;
 use super::refusal_causes::RefusalCauses;
 use super::tap::Taps;
 use super::wait::RouteWait;
 use super::{LabelCounters, Latency, Skew};
-use crate::mqqb::wire::MessageClass;
 
 /// The name, help text and labels of a counter in `/metrics`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,11 +3,10 @@
 //! This allows queries by field, such as `journalctl MQBRIDGE_ROUTE=orders`. Field names get the prefix `MQBRIDGE_`,
 //! because `MESSAGE_ID` and others have a meaning of their own in the journal.
 
-use std::fs;
-use std::io;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use rustix::fs::fstat;
 use tracing::Level;

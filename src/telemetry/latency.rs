@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::mqqb::Moment;
+use msmq::Moment;
 
 /// A histogram of the time from storing a message to its confirm by the broker.
 ///

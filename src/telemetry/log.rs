@@ -47,8 +47,6 @@ use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
-use crate::config::{Config, LogConfig, LogFormat, LogLevel, LogStyle, Options};
-
 pub use super::journal::SOCKET as JOURNAL_SOCKET;
 use super::journal::{self, Journal};
 use super::limit::{LogRateLimiter, RateLimitKey, SuppressedLines};
@@ -58,6 +56,7 @@ use super::route_levels::{RouteLevels, Subject};
 use super::sink::BackgroundSink;
 pub use super::sink::{Record, Sink};
 use super::warnings;
+use crate::config::{Config, LogConfig, LogFormat, LogLevel, LogStyle, Options};
 
 /// Why the log can't be started.
 #[derive(Debug, thiserror::Error)]

@@ -22,17 +22,14 @@ pub(crate) mod text;
 pub(crate) mod wait;
 pub(crate) mod warnings;
 
-pub use crate::net::LabelCounters;
 pub use counters::{
     Counters, GAP, GENUINE, Kind, Metric, OPENED, OutwardCounter, OutwardCounters, OutwardReading, Refusal,
     RouteCounter, RouteCounters, RouteReading, STALE, UNOPENED, UNREAD,
 };
 pub(crate) use counters::{LostState, ReloadFailure};
 pub use latency::{Latency, LatencyReading};
+pub use msmq::net::LabelCounters;
 pub use skew::{SessionSkew, Skew, SkewReading};
-
-#[doc(hidden)]
-pub use crate::compat::names::telemetry::*;
 
 /// Converts a duration to whole milliseconds, the unit used in events and `status`.
 pub fn millis(time: std::time::Duration) -> u64 {

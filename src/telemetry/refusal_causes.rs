@@ -5,10 +5,11 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use msmq::Moment;
+use msmq::net::Peer;
+use msmq::wire::FormatName;
+
 use crate::config::Route;
-use crate::mqqb::Moment;
-use crate::mqqb::wire::FormatName;
-use crate::net::Peer;
 
 /// Senders choose queue names and key lengths. Beyond this many causes for one route and outcome, the rest count as one.
 const MAX_CAUSES: usize = 8;

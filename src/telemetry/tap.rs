@@ -5,10 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
+use msmq::net::Clock;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
-
-use crate::net::Clock;
 
 const MAX_TAPS: usize = 8;
 /// Bytes that may wait for one reader.

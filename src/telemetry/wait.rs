@@ -3,7 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::mqqb::Moment;
+use msmq::Moment;
 
 /// Messages that wait this long without any of them moving are a problem, whatever the cause.
 pub(crate) const STALL_THRESHOLD: Duration = Duration::from_mins(1);

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use crate::source;
 
-/// The modules of the crate, lowest layer first. `compat` is above all of them.
+/// The modules of the crate, lowest layer first.
 const CRATE: &[&[&str]] = &[
-    &["mqqb", "net", "version", "features"],
+    &["version", "features"],
     &["security"],
     &["config"],
     &["protected_packet"],
@@ -18,7 +18,6 @@ const CRATE: &[&[&str]] = &[
     &["admin"],
     &["daemon"],
     &["commands"],
-    &["compat"],
 ];
 
 /// The modules of `src/bridge`, lowest layer first.
@@ -51,7 +50,7 @@ fn violations(parent: &[&str], layers: &[&[&str]]) -> BTreeSet<String> {
             let (Some(from), Some(to)) = (child(&source.module), child(path)) else { continue };
             checked += 1;
             let points_down = layer(&from).zip(layer(&to)).is_some_and(|(from, to)| to < from);
-            if from != to && !points_down && to != "compat" {
+            if from != to && !points_down {
                 found.insert(format!("{} imports {}", source.file.display(), path.join("::")));
             }
         }
@@ -95,14 +94,4 @@ fn an_import_from_a_higher_layer_is_reported() {
         violations(&["bridge"], &reversed)
             .contains("src/bridge/tracking/acks/mod.rs imports bridge::routes::admission::Admission")
     );
-}
-
-#[test]
-fn former_names_are_only_reexported_and_hidden() {
-    for file in source::files("src").into_iter().filter(|file| !file.starts_with("src/compat")) {
-        let text = std::fs::read_to_string(&file).unwrap();
-        let hidden = ["#[doc(hidden)]\npub use crate::compat::", "#[doc(hidden)]\npub use compat::"];
-        let hidden: usize = hidden.iter().map(|form| text.matches(form).count()).sum();
-        assert_eq!(text.matches("compat::").count(), hidden, "{}", file.display());
-    }
 }

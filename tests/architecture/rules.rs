@@ -35,18 +35,18 @@ const RULES: &[Rule] = &[
     // Protocol and security code does no I/O.
     ban("src/security", IO, &[]),
     ban(MSMQ, IO, &["crates/msmq/src/net"]),
-    ban(MSMQ, &["crate::net"], &["crates/msmq/src/net", "crates/msmq/src/compat.rs"]),
+    ban(MSMQ, &["crate::net"], &["crates/msmq/src/net"]),
     ban("crates/msmq/src/wire", &["crate::session", "crate::sequence", "crate::timers", "crate::remote"], &[]),
     ban("crates/msmq/src/remote", &["rand", "crate::session", "crate::sequence"], &[]),
     // Neither do the state machines of the bridge.
     ban("src/bridge/from_msmq/pulling/machine", IO, &[]),
     ban("src/bridge/from_msmq/publishing/machine", IO, &[]),
     ban("src/bridge/to_msmq/consuming/consumer", IO, &[]),
-    ban("src/bridge/to_msmq/consuming/consumer", &["crate::net", "crate::store::Store"], &[]),
+    ban("src/bridge/to_msmq/consuming/consumer", &["msmq::net", "crate::store::Store"], &[]),
     ban("src/bridge/to_msmq/consuming/gate", IO, &[]),
-    ban("src/bridge/to_msmq/consuming/gate", &["crate::net", "crate::store::Store", "Consumer"], &[]),
+    ban("src/bridge/to_msmq/consuming/gate", &["msmq::net", "crate::store::Store", "Consumer"], &[]),
     ban("src/bridge/to_msmq/consuming/sharing", IO, SHARING_IO),
-    ban("src/bridge/to_msmq/consuming/sharing", &["crate::net", "crate::store::Store"], SHARING_IO),
+    ban("src/bridge/to_msmq/consuming/sharing", &["msmq::net", "crate::store::Store"], SHARING_IO),
     ban("src/bridge/to_msmq/sending/transmitter", IO, &[]),
     ban("src/bridge/tracking/deliveries/tracker", IO, &[]),
     // An operator's tools use what a route is made of, and never its task.
@@ -55,13 +55,11 @@ const RULES: &[Rule] = &[
         &["to_msmq::consuming", "sending::sender", "pulling::task", "publishing::forwarder", "receiving::ingress"],
         &[],
     ),
-    // Only through `crate::mqqb` and `crate::net`, so that the rules below see every use.
-    ban("src", &["msmq::net", "msmq::session"], &["src/lib.rs"]),
-    ban("src/store", &["crate::config", "crate::net", "crate::mqqb::session"], &[]),
-    ban("src/config", &["crate::net", "connector_amqp*", "tokio"], &[]),
+    ban("src/store", &["crate::config", "msmq::net", "msmq::session"], &[]),
+    ban("src/config", &["msmq::net", "connector_amqp*", "tokio"], &[]),
     ban("src/directory", &["crate::store", "connector_*"], &[]),
     // Only a remote directory needs asynchronous I/O.
-    ban("src/directory", &["crate::net", "tokio"], &["src/directory/ldap", "src/directory/cached.rs"]),
+    ban("src/directory", &["msmq::net", "tokio"], &["src/directory/ldap", "src/directory/cached.rs"]),
     // Each large library is confined to its module.
     ban("src", &["redb"], &["src/store"]),
     ban("src", &["lapin", "fe2o3_amqp", "rustls", "azure_core", "azure_identity", "rskrb5", "rasn_kerberos"], &[]),

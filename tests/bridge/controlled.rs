@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use mqbridge::admin::socket::{ControlHandler, ControlSocket};
-use mqbridge::net::StopSwitch;
 use mqbridge::telemetry::log::{self, Record, Sink};
+use msmq::net::StopSwitch;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 

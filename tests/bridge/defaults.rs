@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use connector_api::{IncomingMessage, Message, Value};
-use mqbridge::mqqb::wire::{
+use mqbridge::security::{Authenticity, ClearBody, SignatureVersion};
+use msmq::wire::{
     AckRequest, AddressList, BaseHeader, DeliveryMode, Guid, ListName, MultiQueueHeader, QueueField, UserHeader,
     UserMessage, WideText,
 };
-use mqbridge::security::{Authenticity, ClearBody, SignatureVersion};
 use test_support::machine::FakeQueueManager;
 
 use crate::harness::bridge::{self, arrived};

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use connector_api::memory::{MemoryBroker, PublishResponse};
 use mqbridge::bridge::Bridge;
-use mqbridge::mqqb::session::Settled;
-use mqbridge::mqqb::wire::{Frame, Guid, UserMessage};
-use mqbridge::net::{LocalSession, LocalSessionError, Peer};
+use msmq::net::{LocalSession, LocalSessionError, Peer};
+use msmq::session::Settled;
+use msmq::wire::{Frame, Guid, UserMessage};
 
 use crate::harness::setup::Builder;
 use crate::harness::{bridge, orders_route};

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, Message, Value};
 use mqbridge::bridge::{Bridge, MoveRequest};
-use mqbridge::mqqb::session::{SendToken, SessionSettings};
-use mqbridge::mqqb::wire::{Guid, UserMessage};
-use mqbridge::net::{Clock, dial};
+use msmq::net::{Clock, dial};
+use msmq::session::{SendToken, SessionSettings};
+use msmq::wire::{Guid, UserMessage};
 use test_support::wait::{TIMEOUT, pass, until};
 
 use crate::harness::bridge;

@@ -11,19 +11,18 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use connector_api::{Address, IncomingMessage, Message, Value};
-use mqbridge::mqqb::wire::{
+use mqbridge::store::StoredMessage;
+use msmq::net::Clock;
+use msmq::wire::{
     DeliveryMode, FinalAckBody, Frame, MessageClass, MessageId, OrderAckBody, Packet, QueueField, UserMessage, WideText,
 };
-use mqbridge::net::Clock;
-use mqbridge::store::StoredMessage;
 use sha2::{Digest, Sha256};
-use test_support::hex;
 use test_support::machine::FakeQueueManager;
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::RemoteReadServer;
-use test_support::thread_log;
 use test_support::upgrade_fixtures::{manifest, unpack};
 use test_support::wait::{eventually, until};
+use test_support::{hex, thread_log};
 
 use crate::harness::bridge::{message, send_as, store};
 use crate::harness::memory_store::read_all;

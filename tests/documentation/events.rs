@@ -8,8 +8,7 @@ use std::path::Path;
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use test_support::event_docs::{DOCUMENT, LEVELS, LogEventSchema, events_of_document, glossary};
 
-use super::pages;
-use super::sources;
+use super::{pages, sources};
 
 /// The source directories that contain log calls.
 const ROOTS: [&str; 6] = [

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::sync::LazyLock;
 
-use mqbridge::mqqb::wire::MessageClass;
+use msmq::wire::MessageClass;
 use test_support::pages;
 
 use crate::sources;

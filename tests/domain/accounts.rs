@@ -3,8 +3,8 @@
 use std::fs;
 
 use mqbridge::directory::registration::{first_certificate, render};
-use mqbridge::mqqb::wire::{Guid, SenderId, Sid};
 use mqbridge::security::Certificate;
+use msmq::wire::{Guid, SenderId, Sid};
 use test_support::transactional_sender::TransactionalSender;
 use testkit::Domain;
 

@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read};
 use std::net::TcpListener;
 use std::time::Duration;
 
-use mqbridge::mqqb::wire::{Guid, SenderId};
+use msmq::wire::{Guid, SenderId};
 
 use super::forest_fixture::{CAROL, ERIKA, Forest, LARRY, STRANGER, run};
 use super::senders::{LOG, signed, unsigned, verdict};

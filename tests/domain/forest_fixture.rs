@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use mqbridge::directory::digest;
-use mqbridge::mqqb::wire::Guid;
+use msmq::wire::Guid;
 use testkit::NetworkNamespace;
 
 use super::machine::fixture;

@@ -11,9 +11,9 @@ use mqbridge::directory::cached::CachedDirectory;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::published::write_sign_certificates;
 use mqbridge::directory::{Directory, Host, MachineAddress, PrivacyLevel, digest};
-use mqbridge::mqqb::wire::{Guid, SenderId, Sid};
-use mqbridge::net::Clock;
 use mqbridge::security::Groups;
+use msmq::net::Clock;
+use msmq::wire::{Guid, SenderId, Sid};
 use testkit::{Certificates, Domain, SharedDomain, require};
 
 use crate::harness::domain_objects::{certificate, descriptor, key, keys, path};

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use mqbridge::mqqb::wire::Guid;
+use msmq::wire::Guid;
 use testkit::Domain;
 
 use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge, until};

@@ -7,10 +7,10 @@ use mqbridge::config::LdapConfig;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::published::read_public_keys;
 use mqbridge::directory::{Directory, PublicKeys};
-use mqbridge::mqqb::wire::SenderId;
-use mqbridge::net::Clock;
 use mqbridge::security::Groups;
 use mqbridge::store::{Store, StoreOptions};
+use msmq::net::Clock;
+use msmq::wire::SenderId;
 use test_support::hex;
 use testkit::Domain;
 
@@ -29,7 +29,7 @@ fn site(domain: &Domain) -> String {
     let found = domain.ldapsearch_below(&dn, "(objectClass=site)", &["objectGUID"]).unwrap();
     let encoded = found.lines().find_map(|line| line.strip_prefix("objectGUID:: ")).unwrap().to_owned();
     let bytes: [u8; 16] = Base64::decode_vec(&encoded).unwrap().try_into().unwrap();
-    mqbridge::mqqb::wire::Guid::from_wire(bytes).to_string()
+    msmq::wire::Guid::from_wire(bytes).to_string()
 }
 
 #[test]

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use mqbridge::mqqb::wire::{Guid, SecurityHeader, SecurityItem, SenderId, UserMessage};
 use mqbridge::security::{Certificate, HashAlgorithm, SignatureForm, SignatureVersion, Signer};
+use msmq::wire::{Guid, SecurityHeader, SecurityItem, SenderId, UserMessage};
 
 use crate::harness::bridge;
 use crate::harness::process::BridgeProcess;

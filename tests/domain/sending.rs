@@ -14,11 +14,11 @@ use mqbridge::directory::cached::CachedDirectory;
 use mqbridge::directory::digest;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::published::write_sign_certificates;
-use mqbridge::mqqb::wire::{Guid, QueueField, SecurityItem, Sid, UserMessage};
-use mqbridge::net::{Clock, DialError};
 use mqbridge::security::{
     BodyEncryptionKey, Certificate, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer,
 };
+use msmq::net::{Clock, DialError};
+use msmq::wire::{Guid, QueueField, SecurityItem, Sid, UserMessage};
 use test_support::wait::{TIMEOUT, until};
 use testkit::{Domain, PrivateDomain, require};
 

@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use mqbridge::directory::published::read_public_keys;
-use mqbridge::mqqb::wire::Sid;
 use mqbridge::security::Certificate;
+use msmq::wire::Sid;
 use test_support::shell;
 use testkit::{Domain, PortBlock};
 

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use lapin::BasicProperties;
-use mqbridge::mqqb::wire::{MessageClass, QueueField, SenderId, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, Provider};
+use msmq::wire::{MessageClass, QueueField, SenderId, UserMessage};
 use serde_json::{Value, json};
 use test_support::machine::FakeQueueManager;
 use test_support::queued_packet::from_session;

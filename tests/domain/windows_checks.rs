@@ -6,7 +6,7 @@ use std::process::Command;
 
 use base64ct::{Base64, Encoding as _};
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{Frame, Guid, SecurityHeader, SenderId, Sid, UserMessage};
+use msmq::wire::{Frame, Guid, SecurityHeader, SenderId, Sid, UserMessage};
 use serde_json::{Value, json};
 use test_support::hex;
 use test_support::machine::FakeQueueManager;

@@ -2,7 +2,7 @@
 //! reason and is not stored.
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{
+use msmq::wire::{
     DeliveryMode, Guid, MessageClass, QueueField, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId,
     UserMessage,
 };

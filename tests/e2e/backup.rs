@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use mqbridge::mqqb::wire::UserMessage;
+use msmq::wire::UserMessage;
 use serde_json::Value;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::upgrade_fixtures;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use mqbridge::mqqb::wire::{EstablishConnection, Guid};
+use msmq::wire::{EstablishConnection, Guid};
 use serde_json::Value;
 use test_support::hex;
 use testkit::SharedBroker;

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::process::{Child, Command, Stdio};
 
 use lapin::BasicProperties;
-use mqbridge::mqqb::wire::UserMessage;
+use msmq::wire::UserMessage;
 use serde_json::Value;
 use testkit::{Mono, SharedBroker};
 

@@ -341,7 +341,7 @@ fn a_full_queue_closes_sessions_or_refuses_as_configured() {
         let packet = crate::harness::sender::encoded(&large("hold", 4));
         let (acknowledged, error) = crate::harness::sender::send_all(&mut dialed, &[(packet, true)]).await.unwrap_err();
         assert_eq!(acknowledged, 0);
-        assert!(matches!(error, mqbridge::net::DialError::PeerClosed | mqbridge::net::DialError::Lost(_)), "{error}");
+        assert!(matches!(error, msmq::net::DialError::PeerClosed | msmq::net::DialError::Lost(_)), "{error}");
     });
     assert_eq!(bridge.wait_for(|line| line["event"] == "message_held")["route"], "hold");
 }

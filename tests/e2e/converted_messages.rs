@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use mqbridge::mqqb::wire::{DeliveryMode, MessageId, UserMessage, WideText};
+use msmq::wire::{DeliveryMode, MessageId, UserMessage, WideText};
 use test_support::body_encoders::utf16;
 use testkit::{ProtonBroker, Release, SharedBroker};
 

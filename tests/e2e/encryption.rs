@@ -3,8 +3,8 @@
 use std::process::Command;
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use msmq::wire::{SecurityHeader, SecurityItem, UserMessage};
 use test_support::hex;
 use testkit::SharedBroker;
 

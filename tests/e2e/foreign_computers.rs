@@ -3,8 +3,8 @@
 use std::process::Command;
 
 use lapin::BasicProperties;
-use mqbridge::mqqb::wire::{EstablishConnection, Guid, QueueField, UserMessage};
 use mqbridge::security::PrivateKey;
+use msmq::wire::{EstablishConnection, Guid, QueueField, UserMessage};
 use serde_json::Value;
 use testkit::SharedBroker;
 

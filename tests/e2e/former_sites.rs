@@ -1,7 +1,7 @@
 //! Sites that worked with version 0.5.0. Those that need a domain are in the target `domain`.
 
-use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::SignatureVersion;
+use msmq::wire::UserMessage;
 
 use crate::harness::broker::QueueConsumer;
 use crate::harness::process::{mqbridge, route};

@@ -11,7 +11,7 @@ use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable, LongString};
 use mqbridge::bridge::translate::frameworks::{OMITTED, UNPARSED, read};
 use mqbridge::config::Framework;
-use mqbridge::mqqb::wire::{Guid, MessageId, SecurityHeader, SecurityItem, UserMessage};
+use msmq::wire::{Guid, MessageId, SecurityHeader, SecurityItem, UserMessage};
 use testkit::SharedBroker;
 
 use crate::harness::blocking_machine::BlockingMachine;

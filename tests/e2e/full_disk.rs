@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use mqbridge::mqqb::wire::MessageClass;
+use msmq::wire::MessageClass;
 use serde_json::Value;
 use testkit::{PortBlock, Proxy, SharedBroker};
 

@@ -5,8 +5,8 @@ use std::net::TcpStream;
 use std::process::Command;
 
 use lapin::BasicProperties;
-use mqbridge::mqqb::wire::{UserHeader, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use msmq::wire::{UserHeader, UserMessage};
 use serde_json::{Value, json};
 use testkit::SharedBroker;
 use tokio::runtime::Runtime;

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{
+use msmq::wire::{
     DeliveryMode, DirectField, Guid, MessageClass, MessageId, QueueField, SecurityHeader, SecurityItem, UserMessage,
     WideText,
 };

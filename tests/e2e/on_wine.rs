@@ -6,11 +6,11 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage, WideText};
 use mqbridge::security::{
     Authenticity, BodyEncryptionKey, Certificate, Cipher, ClearBody, HashAlgorithm, PrivateKey, Provider, PublicKey,
     SignatureForm, SignatureVersion, Signer,
 };
+use msmq::wire::{SecurityHeader, SecurityItem, UserMessage, WideText};
 use serde_json::Value;
 use test_support::hex;
 use testkit::{SharedBroker, Wine};

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use mqbridge::mqqb::wire::MessageClass;
+use msmq::wire::MessageClass;
 use serde_json::Value;
 use testkit::{PortBlock, SharedBroker};
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use mqbridge::mqqb::wire::WideText;
+use msmq::wire::WideText;
 use testkit::{BrokerOptions, PrivateBroker, SharedBroker};
 
 use crate::harness::broker::{QueueConsumer, ReceivedDelivery, unique};

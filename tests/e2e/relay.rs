@@ -8,7 +8,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use lapin::BasicProperties;
-use mqbridge::mqqb::wire::Guid;
+use msmq::wire::Guid;
 use testkit::{PortBlock, SharedBroker};
 
 use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};

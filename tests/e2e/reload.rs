@@ -9,8 +9,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use lapin::BasicProperties;
-use mqbridge::mqqb::session::SendToken;
-use mqbridge::net::OutgoingSession;
+use msmq::net::OutgoingSession;
+use msmq::session::SendToken;
 use testkit::SharedBroker;
 
 use crate::harness::blocking_machine::BlockingMachine;

@@ -5,7 +5,7 @@ pub(crate) mod calls;
 use std::collections::HashMap;
 use std::process::{Command, Stdio};
 
-use mqbridge::mqqb::wire::{DirectField, MessageId, QueueField, UserMessage, WideText};
+use msmq::wire::{DirectField, MessageId, QueueField, UserMessage, WideText};
 use testkit::SharedBroker;
 
 use crate::harness::blocking_machine::BlockingMachine;

@@ -7,7 +7,7 @@ mod specification;
 
 use std::fs;
 
-use mqbridge::mqqb::wire::{AckRequest, DeliveryMode, Guid, QueueField, UserHeader, UserMessage};
+use msmq::wire::{AckRequest, DeliveryMode, Guid, QueueField, UserHeader, UserMessage};
 use serde_json::{Value, json};
 use testkit::{BrokerProfile, ProtonBroker, SharedBroker};
 

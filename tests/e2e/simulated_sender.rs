@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use mqbridge::mqqb::session::SessionSettings;
-use mqbridge::mqqb::wire::{
-    DeliveryMode, DirectField, FinalAckBody, Guid, MessageClass, MessageId, OrderAckBody, QueueField,
-    TransactionHeader, TxSequenceId, UserHeader, UserKind, UserMessage, WideText,
-};
-use mqbridge::net::{
+use msmq::net::{
     Clock, LinkSettings, Listener, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SendRequest,
     SessionHandle, SessionHandler, SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle,
     StopSwitch,
+};
+use msmq::session::SessionSettings;
+use msmq::wire::{
+    DeliveryMode, DirectField, FinalAckBody, Guid, MessageClass, MessageId, OrderAckBody, QueueField,
+    TransactionHeader, TxSequenceId, UserHeader, UserKind, UserMessage, WideText,
 };
 use tokio::sync::mpsc;
 

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use lapin::BasicProperties;
 use lapin::types::AMQPValue;
-use mqbridge::mqqb::wire::MessageClass;
+use msmq::wire::MessageClass;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use testkit::SharedBroker;
 use tokio::runtime::Runtime;

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 
 use base64ct::{Base64, Encoding};
 use connector_api::IncomingMessage;
-use mqbridge::mqqb::wire::MessageProperties;
+use msmq::wire::MessageProperties;
 use tempfile::TempDir;
 use test_support::body_encoders::utf16;
 use test_support::machine::FakeQueueManager;

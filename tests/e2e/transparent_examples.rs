@@ -7,7 +7,7 @@ use std::fs;
 use std::process::{Child, Command};
 
 use lapin::BasicProperties;
-use mqbridge::mqqb::wire::{SenderId, UserMessage};
+use msmq::wire::{SenderId, UserMessage};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use test_support::hex;

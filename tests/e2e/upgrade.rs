@@ -4,8 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use test_support::hex;
-use test_support::upgrade_fixtures;
+use test_support::{hex, upgrade_fixtures};
 use testkit::SharedBroker;
 
 use crate::harness::broker::{Publisher, ReceivedDelivery, unique};

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use mqbridge::mqqb::wire::UserMessage;
+use msmq::wire::UserMessage;
 use test_support::machine;
 use tokio::runtime::Runtime;
 

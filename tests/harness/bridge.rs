@@ -12,10 +12,10 @@ use connector_api::{Connector, Message};
 use futures_util::future::BoxFuture;
 use mqbridge::bridge::{Bridge, BridgeParts, StatusReport};
 use mqbridge::config::{Config, Options, Settings};
-use mqbridge::mqqb::session::{SendToken, SessionSettings};
-use mqbridge::mqqb::wire::{DeliveryMode, DirectField, Guid, MessageId, QueueField, UserMessage, WideText};
-use mqbridge::net::{Clock, DialError, SessionLimits, dial};
 use mqbridge::store::{Store, StoreError, StoreOptions};
+use msmq::net::{Clock, DialError, SessionLimits, dial};
+use msmq::session::{SendToken, SessionSettings};
+use msmq::wire::{DeliveryMode, DirectField, Guid, MessageId, QueueField, UserMessage, WideText};
 use test_support::wait::{TIMEOUT, eventually};
 use tokio::time::timeout;
 

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use mqbridge::directory::published::write_public_keys;
 use mqbridge::directory::{PathName, PublicKeys};
-use mqbridge::mqqb::wire::Sid;
 use mqbridge::security::PublicKey;
+use msmq::wire::Sid;
 
 pub fn path(text: &str) -> PathName {
     text.parse().unwrap()

@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use mqbridge::directory::file::FileDirectory;
 use mqbridge::directory::{Answer, CertificateDigest, Directory, Machine, PathName, Queue, Unavailable, User};
-use mqbridge::mqqb::wire::{Guid, Sid};
+use msmq::wire::{Guid, Sid};
 
 /// Whether the directory is simulating an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! The examples of the manual about the log: two traced messages, and the queries.
 
 use connector_api::memory::PublishResponse;
-use mqbridge::mqqb::wire::{FormatName, Guid, MessageClass, QueueField};
+use msmq::wire::{FormatName, Guid, MessageClass, QueueField};
 use test_support::machine::FakeQueueManager;
 use test_support::wait::until;
 use tokio::sync::OnceCell;

@@ -1,18 +1,15 @@
 //! Helpers for store tests: an in-memory disk that can fail, fill up and lose unsynced writes, and blocking calls to
 //! the store.
 
-use std::io;
-use std::sync::mpsc;
-use std::sync::{Arc, Mutex, MutexGuard, RwLock};
-use std::thread;
+use std::sync::{Arc, Mutex, MutexGuard, RwLock, mpsc};
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{Guid, MessageId};
 use mqbridge::store::{
     Enqueued, Medium, NewMessage, Position, QueueId, Store, StoreError, StoreOptions, StoredMessage,
 };
-
+use msmq::wire::{Guid, MessageId};
 pub use test_support::wait::TIMEOUT;
 
 /// The unit in which a write is torn.

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use mqbridge::admin::http::Endpoint;
 use mqbridge::admin::page::Page;
-use mqbridge::net::StopSwitch;
+use msmq::net::StopSwitch;
 use serde_json::Value;
 use test_support::wait::TIMEOUT;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

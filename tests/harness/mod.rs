@@ -18,6 +18,7 @@ pub mod blocking_machine;
 pub mod bridge;
 pub mod broker;
 pub mod capture;
+pub mod command;
 pub mod domain_objects;
 pub mod duplicates;
 pub mod flaky_directory;

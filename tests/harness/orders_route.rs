@@ -8,7 +8,7 @@ use connector_api::{Address, Value};
 use mqbridge::bridge::{
     Bridge, ImportCounts, MoveRequest, OperationCounts, PeekRow, QueueError, Record, ReplayCounts, ReplayRequest,
 };
-use mqbridge::mqqb::wire::{
+use msmq::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, QueueField, TransactionHeader, TxSequenceId, UserMessage,
     WideText,
 };

@@ -1,7 +1,7 @@
 //! Messages of all sizes and with all properties, and their comparison after a round trip.
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, MessageId, UserMessage, WideText};
+use msmq::wire::{DeliveryMode, Guid, MessageClass, MessageId, UserMessage, WideText};
 
 use crate::harness::sender::message;
 

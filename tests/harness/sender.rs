@@ -5,12 +5,12 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use mqbridge::mqqb::session::{SendToken, SessionSettings};
-use mqbridge::mqqb::wire::{
+use msmq::net::{Clock, DialError, OutgoingSession, dial};
+use msmq::session::{SendToken, SessionSettings};
+use msmq::wire::{
     ConnectionParameters, DeliveryMode, DirectField, EstablishConnection, Guid, MessageId, QueueField, UserMessage,
     WideText,
 };
-use mqbridge::net::{Clock, DialError, OutgoingSession, dial};
 
 use crate::harness::process::TIMEOUT;
 

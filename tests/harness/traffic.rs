@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
-use mqbridge::mqqb::session::{Event, SendToken, Session, SessionSettings};
-use mqbridge::mqqb::wire::{DeliveryMode, FrameSplitter, Guid, UserMessage};
-use mqbridge::net::{Clock, dial};
+use msmq::net::{Clock, dial};
+use msmq::session::{Event, SendToken, Session, SessionSettings};
+use msmq::wire::{DeliveryMode, FrameSplitter, Guid, UserMessage};
 use test_support::wait::TIMEOUT;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use connector_api::IncomingMessage;
-use mqbridge::mqqb::wire::{
+use msmq::wire::{
     DeliveryMode, FinalAckBody, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TransactionHeader,
     UserMessage, WideText,
 };

@@ -6,13 +6,13 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{
-    DeliveryMode, FormatName, Frame, Guid, MessageId, Packet, QueueField, SecurityHeader, SecurityItem, SenderId, Sid,
-    UserMessage, WideText,
-};
 use mqbridge::security::{
     Certificate, Cipher, CipherPolicy, DirectoryAnswer, HashAlgorithm, Keyring, PrivateKey, Provider, SignatureForm,
     SignaturePolicy, SignatureVersion, Signer,
+};
+use msmq::wire::{
+    DeliveryMode, FormatName, Frame, Guid, MessageId, Packet, QueueField, SecurityHeader, SecurityItem, SenderId, Sid,
+    UserMessage, WideText,
 };
 use rand::{TryCryptoRng, TryRng};
 use serde_json::Value;

@@ -1,6 +1,6 @@
 //! Transactional senders that have gone away before their order acknowledgment.
 
-use mqbridge::mqqb::wire::Guid;
+use msmq::wire::Guid;
 use serde_json::Value;
 use test_support::machine::FakeQueueManager;
 use testkit::PortBlock;

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mqbridge::bridge::MessageIdAllocator;
-use mqbridge::mqqb::wire::{BaseHeader, DebugHeader, Guid, UserMessage, WideText};
 use mqbridge::store::{Medium, NewMessage, Store};
+use msmq::wire::{BaseHeader, DebugHeader, Guid, UserMessage, WideText};
 use serde_json::Value;
 use test_support::event_docs::assert_documented;
 use test_support::event_log::{EventLog, assert_reason};

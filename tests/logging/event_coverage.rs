@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::net::UnixStream;
 
 use connector_api::memory::PublishResponse;
-use mqbridge::mqqb::session::SessionSettings;
-use mqbridge::mqqb::wire::{
+use msmq::net::{Clock, dial};
+use msmq::session::SessionSettings;
+use msmq::wire::{
     DeliveryMode, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TxSequenceId, UserMessage,
     WideText,
 };
-use mqbridge::net::{Clock, dial};
 use proc_macro2::{TokenStream, TokenTree};
 use serde_json::Value;
 use test_support::event_docs::{compare, events_of_document};
@@ -19,10 +19,9 @@ use test_support::machine::FakeQueueManager;
 use super::process::SystemdService;
 use super::pulling;
 use super::rare_events::{self, LoopbackProxy, send_as};
-use crate::harness::capture;
 use crate::harness::orders_route::{FAILED, ORDERS, message, orders, send, to, transactional, treat};
-use crate::harness::sender;
 use crate::harness::setup::{RunningBridge, Setup, incoming, route};
+use crate::harness::{capture, sender};
 
 /// Events that other tests trigger and check, with the test file.
 const TESTED_ELSEWHERE: &[(&str, &str)] = &[

@@ -4,19 +4,18 @@ use std::sync::mpsc::RecvTimeoutError;
 
 use connector_api::Address;
 use connector_api::memory::PublishResponse;
-use mqbridge::mqqb::session::{SendToken, SessionSettings};
-use mqbridge::mqqb::wire::{AckRequest, DirectField, Guid, QueueField, UserMessage, WideText};
-use mqbridge::net::{Clock, dial};
 use mqbridge::security::SignatureVersion;
 use mqbridge::store::Store;
+use msmq::net::{Clock, dial};
+use msmq::session::{SendToken, SessionSettings};
+use msmq::wire::{AckRequest, DirectField, Guid, QueueField, UserMessage, WideText};
 use test_support::machine::FakeQueueManager;
 
 use super::TIMEOUT;
-use crate::harness::capture;
 use crate::harness::memory_store::{self, MemoryDisk};
 use crate::harness::orders_route::{message, orders, send, treat};
 use crate::harness::setup::{RunningBridge, Setup, incoming, route};
-use crate::harness::vectors;
+use crate::harness::{capture, vectors};
 
 pub(crate) async fn all() {
     disk_that_fails().await;

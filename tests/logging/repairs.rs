@@ -1,6 +1,6 @@
 //! One mistake is one problem, and nothing is reported after its repair, or without a mistake.
 
-use mqbridge::mqqb::wire::UserHeader;
+use msmq::wire::UserHeader;
 use test_support::transactional_sender::TransactionalSender;
 
 use crate::harness::process::{NO_BROKER, mqbridge, route, status};

@@ -2,7 +2,7 @@
 
 use lapin::options::QueueDeleteOptions;
 use lapin::{Connection, ConnectionProperties};
-use mqbridge::mqqb::wire::UserHeader;
+use msmq::wire::UserHeader;
 
 use crate::harness::broker::{Publisher, unique};
 use crate::harness::process::route;

@@ -4,8 +4,8 @@ use std::fs;
 
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
-use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::{BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, PrivateKey, Provider};
+use msmq::wire::UserMessage;
 
 use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use crate::harness::key_rotation::{done, key, run, state};

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{SecurityHeader, UserMessage, WideText};
 use mqbridge::security::{
     Authenticity, BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, PrivateKey, Provider, ReceivedJwe,
     SignatureVersion,
 };
+use msmq::wire::{SecurityHeader, UserMessage, WideText};
 use test_support::relay::relay;
 
 use self::Encryption::{Jose, Msmq, Plain};

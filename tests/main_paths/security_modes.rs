@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use lapin::types::AMQPValue;
-use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use msmq::wire::UserMessage;
 use serde_json::Value;
 
 use crate::harness::broker::{QueueConsumer, ReceivedDelivery, unique};

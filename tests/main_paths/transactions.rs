@@ -1,7 +1,7 @@
 //! Transactional messages arrive once and in order, in both directions.
 
 use lapin::BasicProperties;
-use mqbridge::mqqb::wire::MessageClass;
+use msmq::wire::MessageClass;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::transactional_sender::TransactionalSender;
 

@@ -7,8 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use etherparse::PacketBuilder;
-use mqbridge::admin::describe::capture::{CaptureCounts, CapturedPacket, Ports, is_capture, read_capture};
-use mqbridge::admin::describe::{Looking as DecodeOptions, Piece as DecodedRange, decode_file, in_words};
+use mqbridge::commands::decode::capture::{CaptureCounts, CapturedPacket, Ports, is_capture, read_capture};
+use mqbridge::commands::decode::inspection::DecodeOptions;
+use mqbridge::commands::decode::packets::{DecodedRange, decode_file, in_words};
 use mqbridge::security::{Keyring, PrivateKey};
 use proptest::prelude::*;
 use test_support::hex;

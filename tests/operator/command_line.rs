@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{CommandFactory, Parser};
-use jiff::Timestamp;
-use mqbridge::cli::{self, Cli, Command, Delivery, Exit, Lifetime, QueueCommand, VersionArgs};
-use mqbridge::commands::CommandContext;
+use mqbridge::commands::queue::QueueCommand;
+use mqbridge::commands::send::{Delivery, Lifetime};
+use mqbridge::commands::{Cli, Command, Exit, Invocation};
 use mqbridge::security::Cipher;
 
 fn parse(arguments: &[&str]) -> Result<Command, String> {
@@ -114,17 +114,14 @@ fn invalid_message_options_are_reported() {
 fn exit_codes_have_the_documented_values() {
     assert_eq!([Exit::Done, Exit::Failed, Exit::Usage, Exit::Configuration].map(|exit| exit as u8), [0, 1, 2, 78]);
     let arguments = |last: &str| ["mqbridge".into(), last.into()];
-    assert_eq!(cli::parse(arguments("--nonsense")).map(drop), Err(Exit::Usage));
-    assert_eq!(cli::parse(arguments("--version")).map(drop), Err(Exit::Done));
+    assert_eq!(Invocation::parse(arguments("--nonsense")).map(drop), Err(Exit::Usage));
+    assert_eq!(Invocation::parse(arguments("--version")).map(drop), Err(Exit::Done));
 }
 
 #[test]
 fn the_version_says_what_was_built() {
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let mut surroundings =
-        CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: Timestamp::UNIX_EPOCH };
-    assert_eq!(cli::version(&VersionArgs { json: false }, &mut surroundings), Exit::Done);
-    let out = String::from_utf8(out).unwrap();
+    let (exit, out, _) = crate::harness::command::run(&["version"]);
+    assert_eq!(exit, Exit::Done);
     assert!(out.starts_with(concat!("mqbridge ", env!("CARGO_PKG_VERSION"), " (commit ")), "{out}");
     assert!(out.ends_with("\nfeatures: amqp091, amqp10\n"), "{out}");
 }

@@ -8,8 +8,8 @@ use std::process::Command;
 use std::sync::Barrier;
 
 use jiff::Timestamp;
-use mqbridge::cli::{self, CheckArgs, ConfigArgs, Exit, InitArgs, JsonArgs, KeyArgs, KeyCommand};
-use mqbridge::commands::CommandContext;
+use mqbridge::commands::configuration::control_socket;
+use mqbridge::commands::{CommandContext, Exit};
 use mqbridge::daemon;
 use mqbridge::identity::{CreatedParts, Identity, IdentityError};
 use mqbridge::security::PrivateKey;
@@ -204,30 +204,26 @@ fn a_state_directory_that_can_not_be_made_is_named() {
     assert!(matches!(error, IdentityError::StateDirectory { .. }), "{error:?}");
 }
 
-/// Runs `command` and returns its exit status, stdout and stderr.
-fn run(command: impl FnOnce(&mut CommandContext<'_>) -> Exit) -> (Exit, String, String) {
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let exit = command(&mut CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: NOW });
-    (exit, String::from_utf8(out).unwrap(), String::from_utf8(err).unwrap())
+/// Runs a command with `--config`, and returns its exit status, stdout and stderr.
+fn run(command: &str, config: &Path) -> (Exit, String, String) {
+    let words: Vec<_> = command.split(' ').chain(["--config", config.to_str().unwrap()]).collect();
+    crate::harness::command::run(&words)
 }
 
 #[test]
 fn commands_make_and_show_the_identity() {
     let dir = Builder::new().settings("accept_as = [\"10.1.2.3\"]").route("a", "").build();
-    let args = ConfigArgs { config: dir.config() };
-    let show = |json| JsonArgs { config: args.clone(), json };
-
-    let make = InitArgs { config: args.clone(), id: None, json: false };
-    let (exit, _, err) = run(|surroundings| cli::init(&make, surroundings));
+    let config = dir.config();
+    let (exit, _, err) = run("init", &config);
     assert_eq!(exit, Exit::Configuration);
     assert!(err.contains("\n3 errors, 0 warnings\n"), "{err}");
     fs::remove_file(dir.path().join("routes/a.toml")).unwrap();
 
-    let (exit, out, err) = run(|surroundings| cli::id(&show(false), surroundings));
+    let (exit, out, err) = run("id", &config);
     assert_eq!((exit, out.as_str()), (Exit::Failed, ""));
     assert!(err.ends_with("state holds no identity yet; restore it if the bridge has run before, and otherwise create it with: mqbridge init\n"), "{err}");
 
-    let (exit, out, _) = run(|surroundings| cli::init(&make, surroundings));
+    let (exit, out, _) = run("init", &config);
     let identity = Identity::open(&dir.path().join("state"), None).unwrap();
     let place = dir.path().join("state");
     assert_eq!(exit, Exit::Done);
@@ -239,18 +235,18 @@ fn commands_make_and_show_the_identity() {
             place = place.display()
         )
     );
-    let (exit, out, _) = run(|surroundings| cli::init(&make, surroundings));
+    let (exit, out, _) = run("init", &config);
     assert_eq!(exit, Exit::Done);
     assert!(out.starts_with("kept identity ") && out.contains("\nkept key ") && out.contains("\nkept store "), "{out}");
 
     let blob = hex::encode(&identity.key.public().to_blob());
     let pem = identity.key.public().to_pem().unwrap();
-    let (exit, out, _) = run(|surroundings| cli::id(&show(false), surroundings));
+    let (exit, out, _) = run("id", &config);
     assert_eq!(exit, Exit::Done);
     for part in [&format!("name   bridge01\nguid   {}\n", identity.guid), "names  bridge01, 10.1.2.3\n", &pem, &blob] {
         assert!(out.contains(part), "{part} is not in {out}");
     }
-    let (exit, out, _) = run(|surroundings| cli::id(&show(true), surroundings));
+    let (exit, out, _) = run("id --json", &config);
     assert_eq!(exit, Exit::Done);
     let json: serde_json::Value = serde_json::from_str(&out).unwrap();
     assert_eq!(json["name"], "bridge01");
@@ -285,8 +281,7 @@ fn with_require_state_a_missing_state_is_not_created() {
     assert_eq!(names(&state), Vec::<String>::new());
 
     missing("identity");
-    let args = InitArgs { config: ConfigArgs { config: file.clone() }, id: None, json: false };
-    assert_eq!(run(|surroundings| cli::init(&args, surroundings)).0, Exit::Done);
+    assert_eq!(run("init", &file).0, Exit::Done);
     daemon::require_state(&config).unwrap();
     fs::remove_file(state.join(daemon::STORE_FILE)).unwrap();
     missing("store");
@@ -300,15 +295,10 @@ fn the_running_bridge_is_found_whatever_its_configuration_has_become() {
     let broken = "[queue_manager]\nname = \"bridge01\"\nstate_dir = \"state\"\n[connectors.rabbit]\ntype = \"amqp091\"\nuris = [\"${RABBIT_URI}\"]\n[nonsense]\n";
     fs::write(&file, broken).unwrap();
     let find = || {
-        let mut socket = None;
-        let (exit, _, err) = run(|surroundings| match cli::control_socket(&file, surroundings) {
-            Ok(found) => {
-                socket = Some(found);
-                Exit::Done
-            }
-            Err(exit) => exit,
-        });
-        (exit, err, socket)
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let context = &mut CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: NOW };
+        let found = control_socket(&file, context);
+        (found.as_ref().map_or_else(|exit| *exit, |_| Exit::Done), String::from_utf8(err).unwrap(), found.ok())
     };
     // With no bridge running, the configuration errors are reported.
     let (exit, err, _) = find();
@@ -349,17 +339,14 @@ fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
     let dir = TempDir::new().unwrap();
     let config = dir.path().join("mqbridge.toml");
     fs::write(&config, Builder::new().main_file()).unwrap();
-    let args = ConfigArgs { config: config.clone() };
     let state = dir.path().join("state");
-    let key = |command| move |surroundings: &mut CommandContext<'_>| cli::key(&KeyArgs { command }, surroundings);
-    let show = |json| KeyCommand::Show(JsonArgs { config: args.clone(), json });
 
-    let (exit, _, err) = run(key(KeyCommand::NewCert(JsonArgs { config: args.clone(), json: false })));
+    let (exit, _, err) = run("key new-cert", &config);
     assert_eq!(exit, Exit::Failed);
     assert!(err.ends_with("state holds no identity yet; restore it if the bridge has run before, and otherwise create it with: mqbridge init\n"), "{err}");
 
     let (identity, _) = open_or_create(&state).unwrap();
-    let (exit, out, _) = run(key(show(false)));
+    let (exit, out, _) = run("key show", &config);
     assert_eq!(exit, Exit::Done);
     assert!(out.contains("RSA with 2048 bits, fingerprint ") && out.contains("\ncertificate  none yet; "), "{out}");
     let make = || identity.certificate_or_create(&state, "bridge01", &mut rand::rng(), NOW).unwrap();
@@ -368,13 +355,13 @@ fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
     assert_eq!(make(), (first.clone(), false));
     assert_eq!(names(&state), ["identity", "qm-cert.der", "qm.pem"]);
 
-    let (exit, out, _) = run(key(KeyCommand::NewCert(JsonArgs { config: args.clone(), json: false })));
+    let (exit, out, _) = run("key new-cert", &config);
     assert_eq!(exit, Exit::Done);
     let (second, made) = make();
     assert!(!made && second.der() != first.der() && second.key() == first.key());
     let md5 = mqbridge::directory::digest(second.der()).to_string();
     assert!(out.contains(&md5) && out.contains(&identity.guid.to_string()), "{out}");
-    let (_, out, _) = run(key(show(true)));
+    let (_, out, _) = run("key show --json", &config);
     let json: serde_json::Value = serde_json::from_str(&out).unwrap();
     assert_eq!((json["key"]["bits"].as_u64(), json["certificate"]["md5"].as_str()), (Some(2048), Some(md5.as_str())));
     assert!(!out.contains("PRIVATE"), "{out}");
@@ -391,25 +378,15 @@ fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
 }
 
 #[test]
-fn check_shows_all_problems_or_the_summary() {
-    let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/minimal/mqbridge.toml");
-    let check = |config: &Path| {
-        run(|surroundings| {
-            let config = ConfigArgs { config: config.to_owned() };
-            let args = CheckArgs { config, online: false, json: false };
-            cli::check(&args, surroundings).0.map_or_else(|exit| exit, |_| Exit::Done)
-        })
-    };
-    let (exit, out, err) = check(&config);
-    assert_eq!((exit, err.as_str()), (Exit::Done, ""));
-    assert!(out.contains("route orders: DIRECT=OS:bridge01\\private$\\orders\n"), "{out}");
-    assert!(out.contains("\n  promise: at least once"), "{out}");
-
-    // The configuration is valid, but refers to a missing file.
+fn check_shows_all_problems_and_no_summary() {
     let dir = TempDir::new().unwrap();
-    let text = fs::read_to_string(&config).unwrap() + "[keys]\nprivate_key_file = \"absent.pem\"\n";
-    fs::write(dir.path().join("mqbridge.toml"), text).unwrap();
-    let (exit, out, err) = check(&dir.path().join("mqbridge.toml"));
+    let config = dir.path().join("mqbridge.toml");
+    fs::write(
+        &config,
+        "[queue_manager]\nname = 'bridge01'\nstate_dir = 'state'\n[keys]\nprivate_key_file = 'absent.pem'\n",
+    )
+    .unwrap();
+    let (exit, out, err) = run("check", &config);
     assert_eq!((exit, out.as_str()), (Exit::Configuration, ""));
     let expected = format!("keys.private_key_file: {}/absent.pem does not exist\n", dir.path().display());
     assert!(err.contains(&expected), "{err}");

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use mqbridge::config::{self, Route, Senders};
-use mqbridge::mqqb::wire::QueuePath;
+use msmq::wire::QueuePath;
 use serde_json::{Value, json};
 
 const MAIN: &str = "routes_dir = 'imported'\n[queue_manager]\nname = 'bridge01'\n\

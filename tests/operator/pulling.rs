@@ -290,7 +290,7 @@ fn no_name_leads_a_sender_to_a_pulling_route() {
     operator.wait_until_it_answers();
     let status = operator.json(&["status"]);
     let guid = status["queue_manager"]["guid"].as_str().unwrap();
-    let public = mqbridge::mqqb::wire::Guid::derived(guid.parse().unwrap(), "public");
+    let public = msmq::wire::Guid::derived(guid.parse().unwrap(), "public");
     let direct = [ORDERS, "public", PULLED, r"pull:win01\private$\order"].map(|it| format!("DIRECT=OS:bridge01\\{it}"));
     let numbers = (0x100..0x108).map(|number| format!("PRIVATE={guid}\\{number:08X}"));
     let others = [format!("PUBLIC={public}"), r"DIRECT=OS:win01\private$\orders".to_owned()];

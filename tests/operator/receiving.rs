@@ -2,10 +2,8 @@
 
 use std::io::Write;
 
-use mqbridge::mqqb::wire::{
-    DeliveryMode, OrderAckBody, TransactionHeader, TxSequenceId, UserKind, UserMessage, WideText,
-};
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
+use msmq::wire::{DeliveryMode, OrderAckBody, TransactionHeader, TxSequenceId, UserKind, UserMessage, WideText};
 use msmq::{Sender, SenderError};
 use serde_json::{Value, json};
 use test_support::json_docs;

@@ -6,10 +6,10 @@ use std::fs;
 use std::process::Command as Process;
 
 use clap::{ArgAction, Command};
-use mqbridge::cli::{self, CompletionsArgs, Exit, ManualArgs, Surroundings};
-use mqbridge::commands::Invocation;
+use mqbridge::commands::{Exit, Invocation};
 use test_support::shell;
 
+use crate::harness::command::run;
 use crate::harness::process::mqbridge;
 use crate::harness::terminal::finish;
 
@@ -140,18 +140,11 @@ fn every_command_takes_a_configuration_but_those_that_the_document_names() {
     assert_eq!(without, named);
 }
 
-fn run(command: impl FnOnce(&mut Surroundings<'_>) -> Exit) -> (Exit, String, String) {
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let now = jiff::Timestamp::UNIX_EPOCH;
-    let exit = command(&mut Surroundings { out: &mut out, err: &mut err, environment: &|_| None, now });
-    (exit, String::from_utf8(out).unwrap(), String::from_utf8(err).unwrap())
-}
-
 #[test]
 fn every_command_has_a_manual_page() {
     let directory = tempfile::tempdir().unwrap();
     let folder = directory.path().join("share/man1");
-    let (exit, out, err) = run(|surroundings| cli::manual(&ManualArgs { folder: folder.clone() }, surroundings));
+    let (exit, out, err) = run(&["man", folder.to_str().unwrap()]);
     assert_eq!((exit, err.as_str()), (Exit::Done, ""));
     for (name, command) in commands() {
         let file = folder.join(format!("{}.1", name.replace(' ', "-")));
@@ -165,22 +158,21 @@ fn every_command_has_a_manual_page() {
         let shown: String = page.split(".EX\n").skip(1).map(|rest| rest.split_once(".EE\n").unwrap().0).collect();
         assert_can_be_pasted(&shown.replace(r"\-", "-").replace(r"\*(Aq", "'").replace(r"\\", r"\"), &command, 72);
     }
-    let (exit, _, err) = run(|surroundings| cli::manual(&ManualArgs { folder: "/dev/null/x".into() }, surroundings));
+    let (exit, _, err) = run(&["man", "/dev/null/x"]);
     assert_eq!(exit, Exit::Failed);
     assert!(err.starts_with("mqbridge: /dev/null/x can't be written"), "{err}");
 }
 
 #[test]
 fn completions_know_every_command() {
-    use clap_complete::Shell;
-    for shell in [Shell::Bash, Shell::Zsh, Shell::Fish, Shell::PowerShell, Shell::Elvish] {
-        let (exit, script, _) = run(|surroundings| cli::completions(&CompletionsArgs { shell }, surroundings));
+    for shell in ["bash", "zsh", "fish", "powershell", "elvish"] {
+        let (exit, script, _) = run(&["completions", shell]);
         assert_eq!(exit, Exit::Done);
         for word in ["explain", "add-machine", "retire", "completions", "dry-run"] {
             assert!(script.contains(word), "{shell} does not know {word}");
         }
     }
-    let (_, script, _) = run(|surroundings| cli::completions(&CompletionsArgs { shell: Shell::Bash }, surroundings));
+    let (_, script, _) = run(&["completions", "bash"]);
     let checked = Process::new("bash").args(["-n", "-c", &script]).output().unwrap();
     assert!(checked.status.success(), "{}", String::from_utf8_lossy(&checked.stderr));
 }

@@ -6,8 +6,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use msmq::wire::UserMessage;
 
 use crate::harness::key_rotation::{done, key, run, state};
 use crate::harness::process::{program, route, status};

@@ -1,8 +1,8 @@
 //! The decoder's output matches every decodable field of every published test vector.
 
 use bytes::Bytes;
-use mqbridge::admin::describe::{decode_file, packet_to_json, ping_to_json};
-use mqbridge::mqqb::wire::{Frame, Packet, Ping};
+use mqbridge::commands::decode::packets::{decode_file, packet_to_json, ping_to_json};
+use msmq::wire::{Frame, Packet, Ping};
 use serde_json::Value;
 use test_support::hex;
 

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mqbridge::mqqb::Moment;
-use mqbridge::mqqb::wire::{Guid, SecurityItem, UserMessage};
 use mqbridge::security::{
     BodyEncryptionKey, CacheLimits, Cipher, ClearBody, EncryptedBody, KeyCache, Keyring, Lookup, Provider, SendKeyCache,
 };
+use msmq::Moment;
+use msmq::wire::{Guid, SecurityItem, UserMessage};
 
 use crate::harness::vectors::{any_cipher, key, message};
 

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{AddressList, ListName, MultiQueueHeader, UserMessage, WideText};
 use mqbridge::security::{
     Authenticity, BodyEncryptionKey, Certificate, Cipher, ClearBody, HashAlgorithm, Jwe, Keyring, PrivateKey, Provider,
     PublicKey, SignatureForm, SignatureVersion, Signer,
 };
+use msmq::wire::{AddressList, ListName, MultiQueueHeader, UserMessage, WideText};
 use test_support::hex;
 
 use crate::harness::vectors::{key, message, sent};

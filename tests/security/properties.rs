@@ -2,14 +2,13 @@
 
 use std::sync::LazyLock;
 
-use mqbridge::mqqb::wire::{MultiQueueSignature, SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{
     Authenticity, BadSignature, BodyEncryptionKey, Certificate, Cipher, ClearBody, HashAlgorithm, KeyForm, Keyring,
     PrivateKey, Provider, SignError, SignatureForm, SignatureVersion, Signer,
 };
+use msmq::wire::{MultiQueueSignature, SecurityHeader, SecurityItem, UserMessage};
 use proptest::prelude::*;
-use test_support::corpus;
-use test_support::strategies;
+use test_support::{corpus, strategies};
 
 use crate::harness::oracles::security;
 use crate::harness::vectors::{ANY_HASH, any_cipher, certificate, key, sent};

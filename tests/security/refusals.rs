@@ -1,13 +1,13 @@
 //! Signatures, bodies and senders that must be refused, each with the expected reason.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use mqbridge::mqqb::wire::{FormatName, QueueField, SecurityItem, SenderId, UserMessage, WideText};
 use mqbridge::security::{
     Access, AccessDenied, AccessEntry, AccessList, Authenticity, BadSignature, BodyEncryptionKey, Certificate,
     CertificateError, Cipher, CipherPolicy, ClearBody, DecryptError, DirectoryAnswer, EncryptError, EncryptedBody,
     Groups, HashAlgorithm, KeyError, KeyForm, Keyring, PrivateKey, Provider, SenderIdentity, SignError, SignatureForm,
     SignaturePolicy, SignatureVersion, Signer, Trustee, WrongOwner,
 };
+use msmq::wire::{FormatName, QueueField, SecurityItem, SenderId, UserMessage, WideText};
 use rsa::pkcs8::DecodePublicKey;
 
 use crate::harness::vectors::{

@@ -2,13 +2,13 @@
 
 use std::convert::Infallible;
 
-use mqbridge::mqqb::Moment;
-use mqbridge::mqqb::wire::{SecurityHeader, UserMessage};
 use mqbridge::security::{
     Authenticity, BadSignature, BodyEncryptionKey, CacheLimits, Certificate, Cipher, ClearBody, DecryptError,
     EncryptedBody, FormatNameLists, HashAlgorithm, KeyCache, KeyForm, Lookup, Provider, PublicKey, QueueNames,
     SenderIdentity, SignatureForm, SignatureLayout, SignatureVersion, Signer, UserCertificate, WrongOwner,
 };
+use msmq::Moment;
+use msmq::wire::{SecurityHeader, UserMessage};
 use rand::{TryCryptoRng, TryRng};
 use serde_json::Value;
 use sha2::{Digest, Sha256};

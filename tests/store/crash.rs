@@ -4,14 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread;
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::MessageId;
 use mqbridge::store::{Depth, Enqueued, NewMessage, Position, QueueId, SetAside, Store, StoreError, StoredMessage};
+use msmq::wire::MessageId;
 
 use crate::harness::memory_store::{
     MemoryDisk, NOW, SeededRng, TIMEOUT, answer, block_on, id, message, options, read_all, submit_together,

@@ -22,12 +22,12 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use mqbridge::mqqb::sequence::{OrderCheck, SequencePosition};
-use mqbridge::mqqb::wire::TxSequenceId;
 use mqbridge::store::{
     Enqueued, InSequence, NewMessage, Offer, OfferCallback, Position, QueueId, Refusal, RetentionQueue, ReturnAddress,
     SequenceKey, Store, StoreError, StoreOptions, StoredMessage, Stream, WritePolicy,
 };
+use msmq::sequence::{OrderCheck, SequencePosition};
+use msmq::wire::TxSequenceId;
 
 use crate::harness::memory_store::{MemoryDisk, NOW, block_on, frames, id, memory, message, options, put, read_all};
 

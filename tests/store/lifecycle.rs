@@ -1,10 +1,9 @@
 //! The store's lifecycle: opening and closing, concurrent readers and the writer, and wake-ups.
 
-use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use mqbridge::store::{Depth, Enqueued, Store, StoreError};
 

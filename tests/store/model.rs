@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::MessageId;
 use mqbridge::store::{
     Depth, Enqueued, NewMessage, Position, QueueId, Reader, SetAside, Store, StoreError, StoreOptions,
 };
+use msmq::wire::MessageId;
 use proptest::prelude::*;
 
 use crate::harness::memory_store::{LIFETIME, MemoryDisk, NOW, SeededRng, block_on, id, options, submit_together};

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, mpsc};
 
-use mqbridge::mqqb::sequence::{IncomingSequence, OrderCheck, SequencePosition};
-use mqbridge::mqqb::wire::{Guid, TxSequenceId};
 use mqbridge::store::{
     Enqueued, InSequence, NewMessage, OverflowAction, QueueId, Refusal, ReturnAddress, SequenceKey, Store, StoreError,
     Stream,
 };
+use msmq::sequence::{IncomingSequence, OrderCheck, SequencePosition};
+use msmq::wire::{Guid, TxSequenceId};
 
 use crate::harness::memory_store::{MemoryDisk, NOW, SeededRng, answer, block_on, message, options, read_all, submit};
 

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{DeliveryMode, Frame, Guid, MessageId, Packet, UserMessage};
 use mqbridge::store::{BrokerMessageKey, Enqueued, NewMessage, SequenceKey, Store, StoreOptions, StoredMessage};
+use msmq::wire::{DeliveryMode, Frame, Guid, MessageId, Packet, UserMessage};
 use sha2::{Digest, Sha256};
 use test_support::hex;
 use test_support::upgrade_fixtures::{STATES, manifest, unpack};

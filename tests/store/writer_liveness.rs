@@ -1,10 +1,8 @@
 //! The liveness of the store's writer thread, as reported to health checks.
 
-use std::io;
-use std::sync::mpsc;
-use std::sync::{Arc, Condvar, Mutex};
-use std::thread;
+use std::sync::{Arc, Condvar, Mutex, mpsc};
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use mqbridge::store::{Medium, Store, WriterLiveness};
 

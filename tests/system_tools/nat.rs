@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
 
-use mqbridge::mqqb::wire::{FormatName, Guid, MessageClass, QueueField, UserMessage};
+use msmq::wire::{FormatName, Guid, MessageClass, QueueField, UserMessage};
 use test_support::transactional_sender::TransactionalSender;
 use test_support::wait::until;
 use testkit::NetworkNamespace;

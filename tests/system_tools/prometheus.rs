@@ -13,8 +13,7 @@ use test_support::transactional_sender::TransactionalSender;
 use test_support::wait::TIMEOUT;
 use testkit::{PrivatePrometheus, require};
 
-use crate::harness::metrics::HttpEndpoint;
-use crate::harness::metrics::expressions_of_dashboard;
+use crate::harness::metrics::{HttpEndpoint, expressions_of_dashboard};
 use crate::harness::orders_route::ORDERS;
 use crate::harness::pulled_orders::{pulling, windows};
 use crate::harness::setup::{RunningBridge, Setup, incoming, inward, route};

@@ -71,17 +71,16 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use config::{Amqp091Config, TlsFiles};
 use connector_api::{
     BrokerConfig, BrokerEntity, Connector, CredentialSource, Fault, Inlet, InletError, InletOptions, Outlet,
     OutletOptions, QueueCounts, QueueDeclaration, Status, StreamReader,
 };
+pub use connector_api::{BrokerUri, UriError};
+pub use error::ConfigError;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join4};
 use tokio::sync::{Semaphore, watch};
-
-pub use config::{Amqp091Config, TlsFiles};
-pub use connector_api::{BrokerUri, UriError};
-pub use error::ConfigError;
 
 use crate::closing_inlets::ClosingInlets;
 use crate::connection::BrokerConnection;

@@ -53,13 +53,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 pub use crate::dialect::BrokerKind;
-pub use crate::settings::{ConfigError, Login, Options, Settings};
-pub use crate::token::{AccessToken, TokenSource};
-
 use crate::direction::Direction;
 use crate::inlet::InletTasks;
 use crate::node_checks::NodeCheck;
 use crate::outlet::OutletHandle;
+pub use crate::settings::{ConfigError, Login, Options, Settings};
+pub use crate::token::{AccessToken, TokenSource};
 
 const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 

@@ -14,9 +14,8 @@ use crate::connection::within;
 use crate::direction::Direction;
 use crate::error::{BrokerError, TOO_LARGE};
 use crate::frame_stream::ticker;
-use crate::inbox;
-use crate::reported;
 use crate::sender::{Content, QueuedMessage, Sender, log_idle};
+use crate::{inbox, reported};
 
 const TICK: Duration = Duration::from_millis(250);
 /// A wait for credit is reported as blocked only after this long; shorter waits are ordinary flow control.

@@ -15,14 +15,12 @@ use fe2o3_amqp::types::performatives::{Disposition, Flow};
 use tokio::sync::oneshot;
 
 use self::links::{Link, LinkPhase};
-use crate::address::AddressLimit;
-use crate::address::forbids_topic;
+use crate::address::{AddressLimit, forbids_topic};
 use crate::connection::Connection;
-use crate::encode;
 use crate::error::{BrokerError, TOO_LARGE};
 use crate::frame_stream::malformed;
 use crate::link::{credit_in, has_node};
-use crate::reported;
+use crate::{encode, reported};
 
 type OutcomeSender = oneshot::Sender<Result<(), DeliveryError>>;
 

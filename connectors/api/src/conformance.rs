@@ -22,9 +22,6 @@ use crate::{
     Address, Body, Connector, DeliveryError, Headers, Message, Outlet, OutletOptions, Settlement, Status, Value,
 };
 
-#[doc(hidden)]
-pub use crate::compat::conformance::*;
-
 /// Timeout for an expected event. Generous, because the machine may be busy.
 const TIMEOUT: Duration = Duration::from_mins(1);
 

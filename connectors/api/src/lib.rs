@@ -13,7 +13,6 @@
 
 pub mod amqp10;
 mod broker;
-mod compat;
 pub mod conformance;
 mod credentials;
 mod fault;
@@ -30,24 +29,20 @@ mod uri;
 use std::fmt;
 use std::time::Duration;
 
+pub use broker::{BrokerConfig, ClientCertificate, TlsFiles};
 use bytes::Bytes;
+pub use credentials::{CredentialSource, Credentials, ReloadError, SharedCredentials};
+pub use fault::{Description, Fault, FaultKind};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, FuturesOrdered};
 use futures_util::{FutureExt, StreamExt};
-use tokio::sync::watch;
-
-pub use broker::{BrokerConfig, ClientCertificate, TlsFiles};
-pub use credentials::{CredentialSource, Credentials, ReloadError, SharedCredentials};
-pub use fault::{Description, Fault, FaultKind};
 pub use incoming::{Delivery, Disposition, IncomingMessage, MAX_DEPTH, MAX_VALUES, Receipt};
 pub use message::{Address, Body, GROUP_ID, Headers, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
 pub use reporter::Reporter;
 pub use secret::Secret;
+use tokio::sync::watch;
 pub use topology::QueueDeclaration;
 pub use uri::{BrokerUri, Mechanism, UriError};
-
-#[doc(hidden)]
-pub use crate::compat::root::*;
 
 /// A client for one configured broker or cluster.
 pub trait Connector: Send + Sync + fmt::Debug {

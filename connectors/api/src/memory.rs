@@ -19,9 +19,6 @@ use crate::{
     QueueCounts, Settlement, Status, StreamReader,
 };
 
-#[doc(hidden)]
-pub use crate::compat::memory::*;
-
 /// The peer name that a [`MemoryConnector`] reports.
 pub const PEER: &str = "memory";
 

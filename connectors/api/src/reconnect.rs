@@ -8,9 +8,6 @@ use futures_util::{FutureExt, StreamExt};
 use mqbridge_backoff::Exponential;
 use tokio::time::sleep;
 
-#[doc(hidden)]
-pub use crate::compat::reconnect::*;
-
 /// A connection that lasts this long counts as successful and resets the backoff.
 pub const STEADY: Duration = Exponential::BROKER.longest;
 

@@ -21,12 +21,11 @@ use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-pub use crate::error::SettingsError;
-pub use crate::settings::{Application, Method, Proxy, SecretSource, Settings};
-
 use crate::cache::TokenCache;
 use crate::credential::Credential;
+pub use crate::error::SettingsError;
 use crate::error::TokenError;
+pub use crate::settings::{Application, Method, Proxy, SecretSource, Settings};
 
 /// Shorter than the timeouts of the connector and of `check --online`, so that they can report the cause.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);

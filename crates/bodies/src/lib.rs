@@ -21,7 +21,6 @@
 mod activex;
 mod charset;
 mod code_page;
-mod compat;
 mod cursor;
 mod decode_error;
 mod encode_error;
@@ -57,6 +56,3 @@ pub use transcoding::transcode;
 pub use wcf::writer::*;
 pub use writing::{write, write_declared, write_with};
 pub use xml::encoding::is_xml;
-
-#[doc(hidden)]
-pub use crate::compat::root::*;

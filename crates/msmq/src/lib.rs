@@ -16,7 +16,6 @@
 //!   module with cryptography.
 
 pub mod acks;
-mod compat;
 mod moment;
 pub mod net;
 #[cfg(feature = "remote")]

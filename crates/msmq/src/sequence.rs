@@ -11,13 +11,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Moment;
-use super::wire::{TransactionHeader, TxSequenceId};
-
 pub use outgoing::{Acknowledged, OutgoingSequence, SendAction};
 
-#[doc(hidden)]
-pub use crate::compat::sequence::*;
+use super::Moment;
+use super::wire::{TransactionHeader, TxSequenceId};
 
 /// The position of a transactional message in its sequence (MS-MQMQ 2.2.20.5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

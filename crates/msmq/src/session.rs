@@ -35,19 +35,15 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+pub use close_cause::CloseCause;
+pub use event::{Event, Outgoing, Receipt, SendToken, Settled};
+use open::OpenSession;
+pub use settings::SessionSettings;
+use settings::Timeouts;
 
 use super::Moment;
 use super::timers::{Timer, Timers};
 use super::wire::{BaseHeader, EstablishConnection, Frame, Guid, Packet, SessionHeader, UndecodableMessage};
-use open::OpenSession;
-use settings::Timeouts;
-
-pub use close_cause::CloseCause;
-pub use event::{Event, Outgoing, Receipt, SendToken, Settled};
-pub use settings::SessionSettings;
-
-#[doc(hidden)]
-pub use crate::compat::session::*;
 
 /// The I/O-free state machine of one session, as acceptor or initiator.
 #[derive(Debug)]

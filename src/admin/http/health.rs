@@ -57,10 +57,11 @@ mod tests {
     use std::collections::BTreeMap;
     use std::time::Duration;
 
+    use msmq::net::{Clock, SessionLimits};
+    use msmq::wire::Guid;
+
     use super::*;
     use crate::bridge::{Bridge, BridgeParts};
-    use crate::mqqb::wire::Guid;
-    use crate::net::{Clock, SessionLimits};
     use crate::security::Keyring;
     use crate::store::{Store, StoreOptions};
 

@@ -12,12 +12,12 @@ use axum::Router;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
+use msmq::net::{ListenError, Stop, open_port};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::page::{self, Page};
 use crate::bridge::BridgeView;
-use crate::net::{ListenError, Stop, open_port};
 
 /// Builds the router for all endpoints.
 fn router(view: Arc<BridgeView>, page: Option<Arc<Page>>) -> Router {
@@ -104,10 +104,10 @@ async fn answer(stream: TcpStream, routes: Router) {
 #[cfg(test)]
 mod tests {
     use axum::routing::get;
+    use msmq::net::StopSwitch;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::net::StopSwitch;
 
     async fn serve() -> (SocketAddr, StopSwitch) {
         let endpoint = Endpoint::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
+use msmq::Moment;
 use serde::Serialize;
 
 use crate::bridge::StatusReport;
-use crate::mqqb::Moment;
 
 /// How often a sample is taken.
 pub const EVERY: Duration = Duration::from_secs(10);

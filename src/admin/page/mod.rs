@@ -22,6 +22,8 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
+use msmq::Moment;
+use msmq::net::{Clock, Stop};
 use serde::Serialize;
 
 pub use self::history::{EVERY, History, HistoryExcerpt, KEPT, MAX_SERIES, Sample, SeriesExcerpt, SeriesKind};
@@ -32,13 +34,8 @@ use crate::bridge::{
     SetAsideQueue, SharedRoutes, StatusReport,
 };
 use crate::config::{HttpConfig, QueueManagerConfig};
-use crate::mqqb::Moment;
-use crate::net::{Clock, Stop};
 use crate::telemetry::millis;
 use crate::telemetry::refusal_causes::explain_refusal;
-
-#[doc(hidden)]
-pub use crate::compat::names::admin_page::*;
 
 /// The page's HTML.
 pub const HTML: &str = include_str!("page.html");

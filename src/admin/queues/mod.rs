@@ -181,6 +181,3 @@ fn so_far(error: &dyn std::fmt::Display, count: u64, done: &str) -> Failure {
         count => format!("{error}; {count} messages were {done} before that"),
     })
 }
-
-#[doc(hidden)]
-pub use crate::compat::admin_queues::*;

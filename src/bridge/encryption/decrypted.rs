@@ -43,8 +43,9 @@ impl Drop for DecryptedBodyGuard {
 
 #[cfg(test)]
 mod tests {
+    use msmq::wire::{Guid, MessageId, QueueField, UserMessage};
+
     use super::*;
-    use crate::mqqb::wire::{Guid, MessageId, QueueField, UserMessage};
 
     #[test]
     fn a_decrypted_body_is_returned_once_and_dropped_when_its_message_is_released() {

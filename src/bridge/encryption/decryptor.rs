@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
+use msmq::Moment;
+use msmq::net::Clock;
 use tokio::sync::Semaphore;
 
 pub(crate) use self::jwe::JweOutcome;
@@ -18,8 +20,6 @@ use super::rate_limit::{RsaRateLimiter, TokenGrant};
 use super::throttle::{DecryptionAttempt, DecryptionThrottle};
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::{Config, KeyCacheConfig, Options};
-use crate::mqqb::Moment;
-use crate::net::Clock;
 use crate::security::{
     CacheLimits, CipherPolicy, ClearBody, DecryptError, EncryptedBody, KeyCache, KeyCacheStats, KeyFingerprint,
     Keyring, Lookup, LookupKind, PrivateKeyInfo, UnwrappedKeys,

@@ -6,10 +6,10 @@ use std::num::NonZeroUsize;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
+use msmq::Moment;
+use msmq::wire::Guid;
 use serde::{Deserialize, Serialize};
 
-use crate::mqqb::Moment;
-use crate::mqqb::wire::Guid;
 use crate::security::{KeyFingerprint, Keyring, PrivateKey, Provider};
 use crate::telemetry::text::span;
 

@@ -7,9 +7,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use lru::LruCache;
+use msmq::Moment;
+use msmq::wire::Guid;
 
-use crate::mqqb::Moment;
-use crate::mqqb::wire::Guid;
 use crate::security::CacheLimit;
 
 /// Senders choose their GUIDs, so the table needs a limit. A machine that misses often is never the least recently

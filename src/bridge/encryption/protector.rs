@@ -1,6 +1,8 @@
 use std::sync::Arc;
 
 use connector_api::{Fault, FaultKind};
+use msmq::net::Clock;
+use msmq::wire::{FormatName, Guid, UserMessage};
 
 use super::decryptor::Interrupted;
 use super::signing::{MessageSigner, PendingSignature};
@@ -8,8 +10,6 @@ use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::services::peers::locator::Locator;
 use crate::config::{Destination, Protection, SigningOptions};
 use crate::directory::{Machine, NoKey, Unavailable, remedy_for_unknown_destination};
-use crate::mqqb::wire::{FormatName, Guid, UserMessage};
-use crate::net::Clock;
 use crate::protected_packet::MissingProtection;
 use crate::security::{
     Certificate, Cipher, EncryptError, PrivateKey, Provider, PublicKey, SendKeyCache, check_encryption,

@@ -4,9 +4,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use lru::LruCache;
+use msmq::Moment;
 
 use crate::bridge::services::peers::network::network;
-use crate::mqqb::Moment;
 
 /// Limits the rate of RSA operations per sender address; beyond it, senders wait in the throttled queue. A normal
 /// machine uses one key for minutes or hours and rarely reaches the limit. A sender with a new key in each message

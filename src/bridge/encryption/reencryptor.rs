@@ -2,11 +2,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use connector_api::{Fault, FaultKind};
+use msmq::wire::{SecurityHeader, SecurityItem, UserMessage};
 
 use super::protector::{MessageProtector, RecipientKey};
 use crate::config::{Reseal, ResealForm};
 use crate::directory::{NoKey, Unavailable};
-use crate::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use crate::security::{Cipher, ClearBody, EncryptError, Jwe, JweEncryptError, Provider, PublicKey};
 
 /// Re-encrypts a route's decrypted bodies for another machine, so that the broker never sees plaintext. Cheap to clone.

@@ -4,12 +4,12 @@
 use std::sync::{Arc, PoisonError, RwLock};
 
 use connector_api::{Fault, FaultKind};
+use msmq::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage};
 
 use super::protector::{Credentials, ProtectError};
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::{SignAs, SigningOptions};
 use crate::directory::{CertificateDigest, Directory, UserDetail, UserQuery};
-use crate::mqqb::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage};
 use crate::security::{Certificate, SignError, SignatureForm, SignatureVersion, Signer, fill_signed_defaults};
 
 #[derive(Debug)]

@@ -3,11 +3,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use lru::LruCache;
+use msmq::net::Clock;
 use tokio::sync::Notify;
 
 use super::rate_limit::{ADDRESSES, TokenBucket, TokenGrant};
 use crate::bridge::services::peers::network::network;
-use crate::net::Clock;
 
 /// Limits failed decryptions per sender address. An attacker who can submit altered copies of a body without limit, and
 /// learns which ones decrypt, can recover the plaintext. Once an address has used up its failures, all its bodies wait
@@ -86,7 +86,7 @@ impl DecryptionThrottle {
 
 impl AddressThrottle {
     /// Starts an attempt, or returns the time at which the next one is allowed.
-    fn try_begin(&self, clock: Clock) -> Result<(), crate::mqqb::Moment> {
+    fn try_begin(&self, clock: Clock) -> Result<(), msmq::Moment> {
         let mut budget = self.budget.lock().unwrap_or_else(PoisonError::into_inner);
         if budget.failures.left(clock.now()) <= budget.pending {
             return Err(budget.failures.next());

@@ -2,6 +2,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use msmq::wire::{BaseHeader, DirectName, FormatName, Guid, QueuePath, UserMessage};
+
 use super::foreign::ForeignComputerEntry;
 use super::misaddressed::MisaddressedSessions;
 use super::rejection::{Rejection, TimeLimitKind};
@@ -11,7 +13,6 @@ use crate::bridge::services::live::Reloadable;
 use crate::config::own_names::OwnNames;
 use crate::config::queue_name::is_destination;
 use crate::config::{Accepts, Expiry, Privacy, QueueManagerConfig};
-use crate::mqqb::wire::{BaseHeader, DirectName, FormatName, Guid, QueuePath, UserMessage};
 
 /// Admission checks for incoming messages: the queue must be known and of the right kind, and the message must not be
 /// expired, too large or of an unsupported type (MS-MQQB 3.1.5.8.2, 3.1.5.8.5, 3.1.7.1.2).

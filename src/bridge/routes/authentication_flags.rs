@@ -1,4 +1,5 @@
-use crate::mqqb::wire::UserMessage;
+use msmq::wire::UserMessage;
+
 use crate::security::{Authenticity, SenderIdentity, SignatureVersion};
 
 /// The authentication result of a message at arrival. It is stored with the message, because the directory may change
@@ -92,9 +93,10 @@ impl AuthenticationFlags {
 
 #[cfg(test)]
 mod tests {
+    use msmq::wire::{Guid, MessageId, QueueField, SecurityHeader, SecurityItem};
+
     use super::*;
     use crate::bridge::routes::outgoing_marks::OutgoingMarks;
-    use crate::mqqb::wire::{Guid, MessageId, QueueField, SecurityHeader, SecurityItem};
 
     #[test]
     fn flags_round_trip_through_four_bits() {

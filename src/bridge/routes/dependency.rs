@@ -10,7 +10,7 @@ pub(crate) enum Dependency {
 }
 
 impl Dependency {
-    /// Returns its number in [`TurnedAway::dependencies`](crate::net::TurnedAway::dependencies).
+    /// Returns its number in [`TurnedAway::dependencies`](msmq::net::TurnedAway::dependencies).
     pub(crate) fn number(self) -> u32 {
         match self {
             Self::Route(queue) => queue.number(),

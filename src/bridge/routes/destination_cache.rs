@@ -1,6 +1,6 @@
 //! Remembers what was derived from the last direct destination name. Consecutive messages usually have the same one.
 
-use crate::mqqb::wire::{QueueField, UserMessage, WideText};
+use msmq::wire::{QueueField, UserMessage, WideText};
 
 /// Other kinds of name are not cached: they need no parsing, and a directory can change their meaning at any time.
 #[derive(Debug)]
@@ -27,8 +27,9 @@ impl<T> DestinationCache<T> {
 
 #[cfg(test)]
 mod tests {
+    use msmq::wire::{DirectField, Guid, MessageId};
+
     use super::*;
-    use crate::mqqb::wire::{DirectField, Guid, MessageId};
 
     #[test]
     fn only_the_same_direct_name_hits() {

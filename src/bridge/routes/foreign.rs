@@ -5,10 +5,11 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use msmq::wire::{DirectName, Guid, Protocol};
+
 use super::registered::{DirectoryQueueIds, QueueIdRecords};
 use crate::config::{ForeignComputer, ForeignComputers};
 use crate::directory::{Directory, optional_machine};
-use crate::mqqb::wire::{DirectName, Guid, Protocol};
 
 #[derive(Debug)]
 pub(crate) struct ForeignComputerEntry {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::net::{Peer, SessionCloser};
+use msmq::net::{Peer, SessionCloser};
 
 /// The sessions that sent transactional messages addressed to another machine. Cheap to clone.
 #[derive(Clone, Debug, Default)]

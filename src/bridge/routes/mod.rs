@@ -28,6 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use msmq::wire::{FormatName, Guid, QueuePath};
 use tokio::sync::watch;
 
 use self::foreign::{ForeignComputerEntry, prefix_of};
@@ -48,7 +49,6 @@ use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::JOURNAL;
 use crate::bridge::services::reader_lock::ReaderLock;
 use crate::config::{self, Options, RouteOptions};
-use crate::mqqb::wire::{FormatName, Guid, QueuePath};
 use crate::security::{AccessList, SignaturePolicy, Trust};
 use crate::store::{QueueId, RetentionQueue, Store, WritePolicy};
 use crate::telemetry::RouteCounters;

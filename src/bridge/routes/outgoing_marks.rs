@@ -1,4 +1,4 @@
-use crate::mqqb::wire::{QueueField, UserMessage};
+use msmq::wire::{QueueField, UserMessage};
 
 /// What is stored with a message for Windows. A message from Windows has its `AuthenticationFlags` in the same bits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -6,18 +6,17 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use msmq::net::{Clock, Stop};
+use msmq::wire::Guid;
 use tokio::sync::Notify;
-
-use super::foreign::ForeignComputerTable;
-use super::{RouteEntry, RouteTable};
-use crate::bridge::services::live::Reloadable;
-use crate::directory::{Answer, Directory, PathName, Queue, RegistrationStatus, Unavailable, optional_machine};
-use crate::mqqb::wire::Guid;
-use crate::net::{Clock, Stop};
 
 pub(super) use self::records::DirectoryQueueIds;
 pub(in crate::bridge) use self::records::QueueIdRecords;
 use self::records::shown_as;
+use super::foreign::ForeignComputerTable;
+use super::{RouteEntry, RouteTable};
+use crate::bridge::services::live::Reloadable;
+use crate::directory::{Answer, Directory, PathName, Queue, RegistrationStatus, Unavailable, optional_machine};
 
 /// The object of a route's public queue in an external directory, such as Active Directory.
 #[derive(Debug)]

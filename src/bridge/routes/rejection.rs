@@ -1,8 +1,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use msmq::wire::{Guid, MessageClass};
+
 use crate::config::machine_address::MachineAddress;
-use crate::mqqb::wire::{Guid, MessageClass};
 use crate::security::{AccessDenied, BadSignature, DecryptError, Untrusted, WrongOwner};
 
 /// The reason for refusing a message. [`Rejection::terms`] gives the acknowledgment class and metric label; `Display`

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use connector_api::Address;
+use msmq::wire::{DirectName, FormatName, Protocol};
 
 use self::endpoints::EndpointTable;
 use self::pulled::PulledQueues;
@@ -12,7 +13,6 @@ use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::peers::locator::Locator;
 use crate::config::reply_to::queue_name;
 use crate::config::{AmqpSource, Brokers, Config, Destination, Options, ReturnRoute, Route};
-use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
 /// Maps an MSMQ response queue to the broker queue whose route delivers to it, for use as the reply-to address.
 #[derive(Debug, Default)]

@@ -3,6 +3,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use connector_api::QueueDeclaration;
+use msmq::wire::UserMessage;
 
 use super::outgoing_marks::{OutgoingMarks, may_check_arrival};
 use super::sharing::SharingState;
@@ -10,7 +11,6 @@ use crate::config::{
     Acknowledge, BodyWriting, Delivery, Destination, Options, PriorityRule, Protection, ReplyOptions, ReturnOptions,
     ReturnRoute, SigningOptions,
 };
-use crate::mqqb::wire::UserMessage;
 use crate::telemetry::RouteCounters;
 
 /// The runtime state of a route from a broker to MSMQ.

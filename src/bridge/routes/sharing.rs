@@ -2,11 +2,10 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use msmq::Moment;
+use msmq::wire::MessageId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-
-use crate::mqqb::Moment;
-use crate::mqqb::wire::MessageId;
 
 /// One bridge of a route with a shared ledger.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,13 +4,13 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
+use msmq::Moment;
 
 use super::RouteEntry;
 use super::rejection::Rejection;
 use crate::bridge::services::Services;
 use crate::bridge::services::store_fault::full_store;
 use crate::config::{Acknowledge, OnQuota};
-use crate::mqqb::Moment;
 use crate::store::Store;
 
 /// A sender that has not offered its message again for this long no longer has it.

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use msmq::wire::{DirectName, FormatName, Guid, Protocol, QueuePath};
+
 use super::foreign::{ForeignComputerTable, prefix_of};
 use super::policies::{DirectoryAccess, access_lists};
 use super::registered::{DirectoryRefresh, QueueIdRecords};
@@ -12,7 +14,6 @@ use crate::bridge::services::reader_lock::ReaderLocks;
 use crate::config::queue_name::folded;
 use crate::config::{self, Options};
 use crate::directory::PathName;
-use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol, QueuePath};
 use crate::store::{QueueId, Store, StoreError};
 
 /// The routes, indexed by every name that a sender can use.

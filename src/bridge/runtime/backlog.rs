@@ -3,6 +3,7 @@
 //! Those keep the form in which they entered their queue. One for Windows may already have been sent, and holding it
 //! would stop its whole sequence. One from Windows has been acknowledged, and its headers say what was verified.
 
+use msmq::wire::{MessageClass, UserMessage};
 use tokio::task::{JoinError, spawn_blocking};
 
 use crate::bridge::operator::queue_admin::UNKNOWN_ROUTE;
@@ -13,7 +14,6 @@ use crate::bridge::security_checks::SecurityChecker;
 use crate::bridge::services::queue_names::{DEAD_LETTERS, PREFIX, TRANSACTIONAL_DEAD_LETTERS, short_name};
 use crate::bridge::services::stored::read_packet;
 use crate::config::{Config, Problem, ReturnRoute, Severity};
-use crate::mqqb::wire::{MessageClass, UserMessage};
 use crate::protected_packet::RequiredProtection;
 use crate::store::{RoutedMessage, Store};
 use crate::telemetry::text::{counted, shell_quoted};

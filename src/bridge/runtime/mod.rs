@@ -12,6 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::Connector;
+use msmq::net::{Clock, ListenError, LocalSession, Peer, SessionHandler, SessionLimits, StopSwitch};
+use msmq::wire::Guid;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -27,8 +29,6 @@ use crate::bridge::tracking::acks::received::AckReceiver;
 use crate::bridge::tracking::ids::rollback::RollbackGuard;
 use crate::config::Config;
 use crate::directory::{Directory, Unavailable};
-use crate::mqqb::wire::Guid;
-use crate::net::{Clock, ListenError, LocalSession, Peer, SessionHandler, SessionLimits, StopSwitch};
 use crate::security::Keyring;
 use crate::store::{Store, StoreError};
 

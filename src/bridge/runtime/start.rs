@@ -7,6 +7,11 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use connector_api::Connector;
+use msmq::net::{
+    Clock, LinkSettings, RetrySchedule, SessionHandler, SessionPool, SessionPoolConfig, Sessions, Stop, StopSwitch,
+};
+use msmq::session::SessionSettings;
+use msmq::wire::{DirectName, FormatName, Guid, MAX_PACKET_SIZE, Ping, Protocol, QueuePath};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -59,11 +64,6 @@ use crate::bridge::tracking::queues::system::SystemQueues;
 use crate::bridge::tracking::requests::Requests;
 use crate::config::{Config, Options, QueueManagerConfig};
 use crate::directory::Directory;
-use crate::mqqb::session::SessionSettings;
-use crate::mqqb::wire::{DirectName, FormatName, Guid, MAX_PACKET_SIZE, Ping, Protocol, QueuePath};
-use crate::net::{
-    Clock, LinkSettings, RetrySchedule, SessionHandler, SessionPool, SessionPoolConfig, Sessions, Stop, StopSwitch,
-};
 use crate::security::SendKeyCache;
 use crate::store::Store;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use connector_api::{Connector, QueueDeclaration};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join, join_all};
+use msmq::net::{Stop, StopSwitch};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -30,7 +31,6 @@ use crate::bridge::tracking::acks::Acknowledger;
 use crate::bridge::tracking::queues::dead_letters::DeadLetters;
 use crate::bridge::tracking::requests::Requests;
 use crate::config::Acknowledge;
-use crate::net::{Stop, StopSwitch};
 use crate::telemetry::Counters;
 
 /// Supervises one task for each route, so that routes can be started and stopped individually. Cheap to clone.

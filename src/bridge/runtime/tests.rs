@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use connector_api::Connector;
 use connector_api::memory::MemoryBroker;
+use msmq::net::{Clock, SessionLimits};
+use msmq::wire::Guid;
 
 use super::reload::ReloadInput;
 use super::{Bridge, BridgeParts};
 use crate::config::{Config, Settings};
-use crate::mqqb::wire::Guid;
-use crate::net::{Clock, SessionLimits};
 use crate::security::Keyring;
 use crate::store::{Store, StoreOptions};
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use msmq::wire::{SecurityHeader, SenderId, UserMessage};
 
 use super::{NotAdmitted, SecurityChecker};
 use crate::bridge::routes::rejection::{AccessListSource, Rejection};
@@ -12,7 +13,6 @@ use crate::directory::{
     AccountState, Answer, CertificateDigest, Directory, Machine, PrivacyLevel, Queue, Unavailable, User, UserDetail,
     UserQuery,
 };
-use crate::mqqb::wire::{SecurityHeader, SenderId, UserMessage};
 use crate::security::{
     AccessDenied, AccessList, Certificate, ClaimedSender, DirectoryAnswer, Groups, Permit, SignatureClaim, WrongOwner,
 };

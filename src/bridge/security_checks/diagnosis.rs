@@ -1,8 +1,9 @@
 //! Identifies the setting that caused a refusal, where the [`Rejection`] alone does not show it.
 
+use msmq::wire::UserMessage;
+
 use crate::bridge::routes::rejection::{Rejection, wrong_form};
 use crate::config::{CipherChoice, Expiry, Route, ciphers_line};
-use crate::mqqb::wire::UserMessage;
 use crate::security::{BadSignature, Cipher, DecryptError, Provider, WrongOwner};
 use crate::telemetry::refusal_causes::{Dependency, OTHER_KEY_REMEDY, RefusalAdvice, RefusalCause, RouteSetting};
 

@@ -13,6 +13,8 @@ mod signature;
 
 use std::sync::Arc;
 
+use msmq::net::Clock;
+use msmq::wire::{SenderId, UserMessage};
 use tokio::sync::watch;
 
 use self::certificates::CertificateCache;
@@ -26,8 +28,6 @@ use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::{Authenticate, Privacy};
 use crate::directory::{Directory, Unavailable};
-use crate::mqqb::wire::{SenderId, UserMessage};
-use crate::net::Clock;
 use crate::security::{
     Authenticity, BadSignature, Cipher, CipherPolicy, ClaimedSender, ClearBody, DecryptError, EncryptedBody, Provider,
     RecoveredSignature, SignatureClaim, SignatureVersion,

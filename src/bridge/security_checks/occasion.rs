@@ -1,9 +1,10 @@
 //! When a message is checked. Its sender is judged once, when the message reaches its first queue, so a later check
 //! relies on what was found then.
 
+use msmq::wire::{MessageClass, UserMessage};
+
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::directory::AccountRules;
-use crate::mqqb::wire::{MessageClass, UserMessage};
 use crate::security::ClaimedSender;
 
 #[derive(Clone, Copy, Debug, Default)]

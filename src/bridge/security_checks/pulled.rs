@@ -1,12 +1,13 @@
 //! The security checks on a message that Windows has already admitted to its queue.
 
+use msmq::wire::UserMessage;
+
 use super::{NotAdmitted, Occasion, SecurityChecker, SessionLiveness};
 use crate::bridge::encryption::decryptor::DecryptionRequester;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::security_checks::diagnosis::RefusalDiagnosis;
-use crate::mqqb::wire::UserMessage;
 
 impl SecurityChecker {
     /// Like [`Self::examine`], but a message whose sender the bridge can't prove counts as unsigned, unless the route

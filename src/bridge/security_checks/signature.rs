@@ -1,8 +1,9 @@
 //! Verifies signatures: inline if that is cheap, and otherwise on the CPU pool.
 
+use msmq::wire::UserMessage;
+
 use super::{NotAdmitted, SecurityChecker};
 use crate::bridge::routes::rejection::Rejection;
-use crate::mqqb::wire::UserMessage;
 use crate::security::{Authenticity, Certificate, ClearBody, RecoveredSignature, SignatureClaim};
 
 impl SecurityChecker {
@@ -66,11 +67,11 @@ mod tests {
     use std::sync::Arc;
 
     use futures_util::FutureExt;
+    use msmq::net::Clock;
+    use msmq::wire::{Guid, MessageId, QueueField, WideText};
 
     use super::*;
     use crate::bridge::services::cpu_pool::CpuPool;
-    use crate::mqqb::wire::{Guid, MessageId, QueueField, WideText};
-    use crate::net::Clock;
     use crate::security::{HashAlgorithm, PrivateKey, SignatureForm, SignaturePolicy, SignatureVersion, Signer};
 
     fn signed(bits: usize, body: usize, extension: usize) -> UserMessage {

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use msmq::Moment;
+use msmq::net::Clock;
 use serde::{Deserialize, Serialize};
 
 use super::discard::DiscardReason;
 use super::queue_names::{FINAL_PREFIX, PREFIX};
-use crate::mqqb::Moment;
-use crate::net::Clock;
 use crate::store::{Position, QueueId, Store};
 
 /// What became of the messages of one route since the bridge started. While messages flow, the figures are read at

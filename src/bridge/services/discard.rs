@@ -1,11 +1,11 @@
 //! The one place that accounts for a discarded message, and the closed list of reasons for it.
 
 use bytes::Bytes;
+use msmq::wire::UserMessage;
 
 use super::balance::{Account, Balances};
 use super::kept_delivery::KeptDelivery;
 use super::stored_packet::{StoredPacket, pulled_id};
-use crate::mqqb::wire::UserMessage;
 
 /// Why an acknowledged message may be discarded: somebody asked for it, or a stated quota is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use msmq::Moment;
 use tokio::sync::watch;
 
-use crate::mqqb::Moment;
 use crate::store::Store;
 
 /// Half of the time after which a standby would report that nothing moves, so that it takes over before that.

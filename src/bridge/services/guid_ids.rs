@@ -7,8 +7,8 @@ use std::num::NonZeroUsize;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
+use msmq::wire::{Guid, MessageId};
 
-use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::{Store, StoreError};
 
 /// The number of senders that the bridge remembers.

@@ -22,13 +22,14 @@ pub(super) mod tap;
 
 use std::sync::Arc;
 
+use msmq::net::Clock;
+
 use self::balance::Balances;
 use self::cpu_pool::CpuPool;
 use self::disk_watch::DiskWatch;
 use self::guid_ids::GuidSenders;
 use self::replay_command::ReplayCommand;
 use self::route_state::RouteStates;
-use crate::net::Clock;
 use crate::store::Store;
 use crate::telemetry::Counters;
 

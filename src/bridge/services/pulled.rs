@@ -16,9 +16,9 @@
 //! Integers are little-endian, as in the packet.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use msmq::wire::{BaseHeader, MessageId};
 
 use super::stored::read_id;
-use crate::mqqb::wire::{BaseHeader, MessageId};
 
 /// How many unreadable packets in a row a route takes from Windows and sets aside.
 pub(crate) const MAX_UNREADABLE_IN_A_ROW: u32 = 3;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use msmq::net::Clock;
+use msmq::wire::{BaseHeader, Frame, Guid, Malformed, MessageId, UserMessage};
 
-use crate::mqqb::wire::{BaseHeader, Frame, Guid, Malformed, MessageId, UserMessage};
-use crate::net::Clock;
 use crate::store::StoreError;
 
 /// The delay before a failed write is retried.

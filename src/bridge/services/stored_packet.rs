@@ -2,15 +2,14 @@
 
 use std::ops::Deref;
 
-use crate::mqqb::remote::QueuedPacket;
 use bytes::Bytes;
+use msmq::remote::QueuedPacket;
+use msmq::wire::{BaseHeader, Malformed, MessageId, QueuePath, UserMessage};
 
 use super::pulled::{InvalidPulledFrame, PulledPacket};
 use super::stored::{InvalidStoredPacket, read_packet};
-
 use crate::config::machines::split_origin;
 use crate::config::queue_name::is_journal;
-use crate::mqqb::wire::{BaseHeader, Malformed, MessageId, QueuePath, UserMessage};
 
 /// A decoded frame.
 #[derive(Debug)]

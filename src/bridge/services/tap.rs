@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use connector_api::{Body, IncomingMessage, Message, Value};
+use msmq::wire::{MessageId, UserMessage};
 
 use crate::bridge::services::stored_packet::{StoredPacket, pulled_id};
-use crate::mqqb::wire::{MessageId, UserMessage};
 use crate::security::Cipher;
 use crate::telemetry::tap::{BodyRef, TapEvent};
 

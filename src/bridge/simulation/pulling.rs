@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 use std::time::Duration;
 
+use msmq::Moment;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -17,7 +18,6 @@ use self::audit::{Audit, packet};
 use self::node::{Failure, Node};
 use self::store::Link;
 use crate::config::Acknowledge;
-use crate::mqqb::Moment;
 
 const QUEUE: &str = r"private$\orders";
 const WRONG_QUEUE: &str = r"private$\odrers";

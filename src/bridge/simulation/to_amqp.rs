@@ -8,6 +8,7 @@ mod unbound_keys;
 use std::panic::catch_unwind;
 use std::time::Duration;
 
+use msmq::Moment;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -15,7 +16,6 @@ use self::audit::{Audit, Fate, InjectedFailure, Record};
 use self::broker::{Broker, Condition};
 use self::node::Node;
 use crate::bridge::from_msmq::publishing::machine::{OnExpiry, OnUnroutable, Settings};
-use crate::mqqb::Moment;
 
 const STEP: Duration = Duration::from_millis(10);
 const STEPS_PER_SECOND: u64 = 100;

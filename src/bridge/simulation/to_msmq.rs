@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use connector_api::{Address, IncomingMessage};
+use msmq::Moment;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -22,7 +23,6 @@ use self::broker::Broker;
 use self::disk::MESSAGE_BYTES;
 use self::stream::LedgerStream;
 use self::windows::Windows;
-use crate::mqqb::Moment;
 
 const SEEDS: u64 = 24;
 /// Each of these has found a fault, so they always run.

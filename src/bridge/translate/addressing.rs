@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use connector_api::{Address, IncomingMessage};
+use msmq::wire::{FormatName, FormatNameError};
 
 use super::ids::{is_signed, message_id};
 use super::signed_headers::text;
@@ -11,7 +12,6 @@ use crate::bridge::routes::replies::OwnQueues;
 use crate::config::queue_name::{check_destination, is_same_name};
 use crate::config::reply_to::{find_target, queue_name};
 use crate::config::{Destination, Protection, ReturnRoute, check_sendable, wcf_address};
-use crate::mqqb::wire::{FormatName, FormatNameError};
 
 const RESPONSE_QUEUE: &str = "msmq-response-queue";
 const ADMIN_QUEUE: &str = "msmq-admin-queue";

@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use msmq::wire::MAX_PACKET_SIZE;
 use msmq_bodies::{
     BodyDecodeError, BodyEncodeError, BodyFormat, DecodedBody, OriginalText, OutputFormat, SchemaBody, SchemaMismatch,
 };
 
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::{BodyConversion, BodyPolicy, BodyReading};
-use crate::mqqb::wire::MAX_PACKET_SIZE;
 
 pub(super) const JSON: &str = "application/json";
 

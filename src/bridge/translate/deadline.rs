@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use connector_api::{Headers, IncomingMessage, Value};
+use msmq::wire::{AckRequest, UserHeader, UserMessage};
 
 use super::ids::message_id;
 use crate::bridge::routes::RouteEntry;
 use crate::config::Expiry;
-use crate::mqqb::wire::{AckRequest, UserHeader, UserMessage};
 
 /// The last second in which a message may be received, since 1970 (UTC) by the bridge's clock.
 const HEADER: &str = "msmq-deadline";

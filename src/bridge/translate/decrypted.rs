@@ -1,6 +1,7 @@
 //! Marks a body that has been decrypted, so that it does not leave a bridge as plaintext unnoticed.
 
 use connector_api::{IncomingMessage, Message, Value};
+use msmq::wire::MessageId;
 
 use super::addressing::{SOURCE_MACHINE, is_reply};
 use super::body_type::{BODY_CRC, is_unchanged};
@@ -11,7 +12,6 @@ use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::guid_ids::guid_of;
 use crate::config::ReturnRoute;
 use crate::config::connector::ExposedBroker;
-use crate::mqqb::wire::MessageId;
 
 pub(super) const WAS_ENCRYPTED: &str = "msmq-was-encrypted";
 

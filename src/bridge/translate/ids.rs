@@ -2,11 +2,11 @@
 
 use connector_api::amqp10::UUID_PREFIX;
 use connector_api::{IncomingMessage, Message, Value};
+use msmq::wire::{MessageId, UserMessage};
 
 use super::signed_headers::text;
 use super::to_msmq::header_values::is_lost;
 use crate::bridge::services::guid_ids::guid_of;
-use crate::mqqb::wire::{MessageId, UserMessage};
 
 /// The header with the MSMQ message ID, if the property has its GUID.
 pub(super) const MESSAGE_ID: &str = "msmq-message-id";

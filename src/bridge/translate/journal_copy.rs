@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use connector_api::{Address, IncomingMessage};
+use msmq::wire::QueueField;
 
 use super::{Translated, TranslationContext, Unsendable, returned};
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::stored_packet::StoredPacket;
-use crate::mqqb::wire::QueueField;
 
 pub(crate) struct JournalCopy<'a> {
     pub(crate) packet: &'a StoredPacket,

@@ -36,6 +36,3 @@ pub use self::to_msmq::{ReplyQueueLookup, Translated, TranslationContext, Unsend
 pub(super) use self::to_msmq::{make_transactional, returned};
 pub(super) use self::windows_body::for_windows;
 pub use crate::bridge::encryption::reencryptor::Resealed;
-
-#[doc(hidden)]
-pub use crate::compat::names::bridge_translate::*;

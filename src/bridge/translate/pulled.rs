@@ -1,12 +1,12 @@
 //! The headers that only a pulled message has.
 
 use connector_api::{Headers, IncomingMessage, Value};
+use msmq::wire::{QueuePath, SystemQueue};
 
 use super::decrypted::WAS_ENCRYPTED;
 use super::signed_headers::text;
 use crate::bridge::services::stored_packet::PulledMessage;
 use crate::config::machines::split_origin;
-use crate::mqqb::wire::{QueuePath, SystemQueue};
 
 const PULLED_FROM: &str = "msmq-pulled-from";
 

@@ -7,15 +7,15 @@
 
 use bytes::Bytes;
 use connector_api::{Headers, Value};
+use msmq::wire::{
+    DeliveryMode, FormatName, Frame, Guid, MessageClass, MessageProperties, QueueField, SecurityItem, UserHeader,
+    UserMessage, WideText,
+};
 
 use super::Untranslatable;
 use super::to_msmq::header_values::is_lost;
 use crate::config::ExtensionPolicy;
 use crate::config::queue_name::{folded, is_same_name};
-use crate::mqqb::wire::{
-    DeliveryMode, FormatName, Frame, Guid, MessageClass, MessageProperties, QueueField, SecurityItem, UserHeader,
-    UserMessage, WideText,
-};
 use crate::security::{CarriedSignature, SignatureVersion};
 
 const HEADER: &str = "msmq-signed-headers";

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use connector_api::{Address, Body, GROUP_ID, Headers, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
+use msmq::wire::{BaseHeader, MessageId, SecurityHeader, SenderId, TransactionHeader, UserMessage, WideText};
 
 use super::addressing::RESPONSE_ADDRESS;
 use super::body_type::{BODY_CRC, BSTR, LPSTR, LPWSTR, body_headers, content_type};
@@ -12,7 +13,6 @@ use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::destination_cache::DestinationCache;
 use crate::config::queue_name::short_name;
 use crate::config::{AmqpProperties, BODY_CLASS, Correlation, Expiry, ExtensionPolicy, Placeholder, fill};
-use crate::mqqb::wire::{BaseHeader, MessageId, SecurityHeader, SenderId, TransactionHeader, UserMessage, WideText};
 use crate::security::{BadSignature, CarriedSignature, ClearBody, Provider};
 
 /// The longest AMQP routing key and the longest short string, in bytes.

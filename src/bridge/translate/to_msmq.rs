@@ -3,6 +3,10 @@ pub(super) mod security_header;
 
 use bytes::{Bytes, BytesMut};
 use connector_api::{Address, Headers, IncomingMessage, Value};
+use msmq::wire::{
+    AckRequest, BaseHeader, DeliveryMode, FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId,
+    MessageProperties, QueueField, TransactionHeader, TxSequenceId, UserHeader, UserMessage, WideText,
+};
 
 use self::header_values::{integer, is_lost};
 use super::addressing::{admin_queue, check_no_lists, destination, response_queue};
@@ -18,10 +22,6 @@ use crate::bridge::routes::replies::{OwnQueues, QueuesOfConnector};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::config::queue_name::is_same_name;
 use crate::config::{AckWanted, BODY_CLASS, Delivery, Destination, Protection, ReturnRoute, fill};
-use crate::mqqb::wire::{
-    AckRequest, BaseHeader, DeliveryMode, FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId,
-    MessageProperties, QueueField, TransactionHeader, TxSequenceId, UserHeader, UserMessage, WideText,
-};
 use crate::security::SignatureVersion;
 use crate::store::Requester;
 

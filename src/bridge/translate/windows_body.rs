@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use connector_api::{IncomingMessage, Value, amqp10};
+use msmq::wire::MAX_PACKET_SIZE;
 use msmq_bodies::{
     BodyEncodeError, BodyFormat, Charset, CodePage, OriginalText, Schema, WriteFormat, WriteOptions, is_evidently_utf8,
     is_evidently_utf16, is_utf8_text, is_xml, transcode,
@@ -19,7 +20,6 @@ use super::to_msmq::header_values::integer;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::{BodyPolicy, Protection, ReturnRoute, wcf_address};
-use crate::mqqb::wire::MAX_PACKET_SIZE;
 
 /// The header in which a converted delivery has the value of `{body_class}`. It is not sent.
 pub(super) const FOUND_CLASS: &str = "msmq-body-class";

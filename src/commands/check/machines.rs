@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use msmq::net::RemoteTrace;
+use msmq::remote::QueuedPacket;
+use msmq::wire::Malformed;
 use serde_json::Value;
 
 use crate::bridge::{ProbeError, QueueProbe};
@@ -14,9 +17,6 @@ use crate::config::Settings;
 use crate::config::machines::PullSource;
 use crate::config::problem::Escaped;
 use crate::config::queue_name::is_journal;
-use crate::mqqb::remote::QueuedPacket;
-use crate::mqqb::wire::Malformed;
-use crate::net::RemoteTrace;
 
 /// Each takes a file descriptor.
 const MACHINES_AT_ONCE: usize = 128;

@@ -1,11 +1,12 @@
 //! The part of `check --online` that reads a broker's management API.
 
+use msmq::net::Clock;
+
 use super::overview::Promises;
 use crate::bridge::operator::review::{self, Review};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::write_escaped;
 use crate::config::{Problem, Settings, Severity};
-use crate::net::Clock;
 
 /// Fails if the API can't be read, or a route can deliver nothing. Other settings may be intended, and are only
 /// warnings.

@@ -1,11 +1,11 @@
 //! Inspects a message without a directory: verifies its signature against the attached certificate and decodes its
 //! body.
 
+use msmq::wire::UserMessage;
 use serde_json::{Value, json};
 
 use super::json::bytes as described_bytes;
 use crate::bridge::ReadableBody;
-use crate::mqqb::wire::UserMessage;
 use crate::security::{
     Authenticity, Cipher, CipherPolicy, ClearBody, DecryptError, HashAlgorithm, KeyForm, Keyring, Provider,
     SignaturePolicy, SignatureVersion,

@@ -2,16 +2,16 @@
 
 use std::fmt::Write as _;
 
-use serde_json::{Map, Value, json};
-use sha2::{Digest as _, Sha256};
-
-use super::names;
-use crate::mqqb::wire::{
+use msmq::wire::{
     AckRequest, AddressList, BaseHeader, ConnectionParameters, DebugHeader, EstablishConnection, FinalAckBody, Frame,
     Guid, InternalHeader, ListElement, ListName, Malformed, MessageId, MessageProperties, MultiQueueHeader,
     OperatingSystem, OrderAckBody, Packet, Ping, QueueField, SecurityHeader, SenderId, SessionHeader, SoapHeader,
     SoapSection, TransactionHeader, TxSequenceId, UserHeader, UserKind, UserMessage, WideText,
 };
+use serde_json::{Map, Value, json};
+use sha2::{Digest as _, Sha256};
+
+use super::names;
 
 /// Byte strings up to this size are shown in full.
 const MAX_SHOWN_BYTES: usize = 4096;

@@ -2,10 +2,10 @@
 
 pub mod capture;
 mod dump;
-pub(crate) mod inspection;
+pub mod inspection;
 mod json;
 mod names;
-pub(crate) mod packets;
+pub mod packets;
 mod pulled;
 mod report;
 mod text;

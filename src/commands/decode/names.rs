@@ -1,8 +1,7 @@
 //! Names of the protocol's numeric constants.
 
+use msmq::wire::MessageClass;
 use serde_json::{Value, json};
-
-use crate::mqqb::wire::MessageClass;
 
 /// Returns a number with its name, or with `other` if it has none.
 fn named(table: &[(u32, &str)], number: u32) -> Value {

@@ -4,11 +4,11 @@
 //! text. [`super::capture`] does the same for capture files. Field names are those of the published test vectors.
 
 use bytes::{Bytes, BytesMut};
+use msmq::wire::{Frame, FrameSplitter, MAX_PACKET_SIZE, Malformed, Packet, Ping};
 use serde_json::{Value, json};
 
 use super::inspection::DecodeOptions;
 use super::{dump, json, text};
-use crate::mqqb::wire::{Frame, FrameSplitter, MAX_PACKET_SIZE, Malformed, Packet, Ping};
 
 /// A byte range of the input: one packet, or bytes that could not be decoded.
 #[derive(Clone, Debug)]
@@ -188,7 +188,7 @@ mod tests {
 
     fn parameters() -> Bytes {
         let mut packet = BytesMut::new();
-        crate::mqqb::wire::ConnectionParameters::new(500, 20_000, 64).encode(&mut packet);
+        msmq::wire::ConnectionParameters::new(500, 20_000, 64).encode(&mut packet);
         packet.freeze()
     }
 

@@ -1,7 +1,7 @@
 //! Decodes packets from a queue on Windows: in the bridge's stored form, or alone as Windows returned them.
 
-use crate::mqqb::remote::QueuedPacket;
 use bytes::{Bytes, BytesMut};
+use msmq::remote::QueuedPacket;
 use serde_json::{Value, json};
 
 use super::inspection::DecodeOptions;

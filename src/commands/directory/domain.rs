@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use msmq::net::Clock;
+use msmq::wire::{Guid, Sid};
 use serde::Serialize;
 use serde_json::json;
 
@@ -19,8 +21,6 @@ use crate::directory::{
     Machine, PathName, PrivacyLevel, Queue, RegistrationStatus, Unavailable, optional_machine, optional_queue,
 };
 use crate::identity::Identity;
-use crate::mqqb::wire::{Guid, Sid};
-use crate::net::Clock;
 use crate::security::{AccessList, Trustee};
 use crate::telemetry::text::counted;
 

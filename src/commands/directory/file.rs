@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use msmq::wire::Guid;
 use serde_json::{Value, json};
 
 use super::view::{DirectoryView, render};
@@ -16,7 +17,6 @@ use crate::config::{self, DirectoryConfig};
 use crate::directory::file::{self, BridgeUser, EditError, NewCertificate, NewMachine, NewUser, Snapshot};
 use crate::directory::registration::{first_certificate, render as render_ldif};
 use crate::identity::IDENTITY_FILE;
-use crate::mqqb::wire::Guid;
 use crate::security::Provider;
 use crate::telemetry::text::counted;
 

@@ -3,6 +3,8 @@
 //! Each is registered as an ordinary queue manager in the bridge's site, so that senders connect to it directly
 //! (MS-MQBR 3.1.5.1). `mSMQForeign` stays false, because otherwise senders would look for a connector server.
 
+use msmq::wire::Guid;
+
 use super::error::RegistrationError;
 use super::initial::InitialChanges;
 use super::registration::{ObjectArgs, default_computer_dn};
@@ -14,7 +16,6 @@ use crate::directory::registration::{
     Change, ExistingObjects, Finding, Object, Registration, RegistrationOptions, changes, child, has_other_keys,
     report_of_foreign,
 };
-use crate::mqqb::wire::Guid;
 
 /// Command-line options that apply to the registration of every foreign computer.
 pub(super) struct ForeignRegistrationOptions<'a> {

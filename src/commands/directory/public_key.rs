@@ -1,6 +1,7 @@
 //! `mqbridge directory public-key`.
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use msmq::net::Clock;
 use serde_json::json;
 
 use crate::commands::configuration::{JsonArgs, show};
@@ -11,7 +12,6 @@ use crate::config::Secret;
 use crate::config::problem::Quoted;
 use crate::daemon::configuration::read_for;
 use crate::directory::{Directory, NoKey, Unavailable, remedy_for_unknown_machine};
-use crate::net::Clock;
 use crate::security::{Cipher, KeyError};
 
 const PUBLIC_KEY: &str = "public-key";

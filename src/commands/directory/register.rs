@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
+use msmq::wire::Guid;
 use serde_json::Map;
 
 use super::error::RegistrationError;
@@ -23,7 +24,6 @@ use crate::directory::published::read_public_keys;
 use crate::directory::registration::{
     Change, ExistingObjects, Finding, Object, changes, render, report, signed_messages,
 };
-use crate::mqqb::wire::Guid;
 use crate::security::PublicKey;
 
 /// Arguments of `directory register`.

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use clap::Args;
+use msmq::wire::Guid;
 
 use super::error::RegistrationError;
 use crate::admin::socket::{ControlError, ask_process};
@@ -19,7 +20,6 @@ use crate::directory::registration::{
     Registration, RegistrationOptions, UnloadedKey, child, computer_name, has_too_long_a_name,
 };
 use crate::identity::{Identity, PrivateKeys, PublishedKey};
-use crate::mqqb::wire::Guid;
 use crate::security::{Provider, PublicKey};
 
 /// Options that select a queue manager's directory object and its keys.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use jiff::Timestamp;
+use msmq::wire::Guid;
 use serde_json::json;
 
 use super::{InitArgs, make};
@@ -18,7 +19,6 @@ use crate::config::Config;
 use crate::config::files::{MAX_FILE_SIZE, read_any};
 use crate::daemon::{DaemonError, STORE_FILE, require_finished_restore};
 use crate::identity::{IDENTITY_FILE, IdentityError, read_guid};
-use crate::mqqb::wire::Guid;
 
 #[derive(Args, Debug)]
 #[command(about = None, long_about = None)]

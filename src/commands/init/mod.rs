@@ -4,6 +4,7 @@ mod first_start;
 
 use clap::Args;
 use jiff::Timestamp;
+use msmq::wire::Guid;
 use serde_json::json;
 
 pub(super) use self::first_start::FirstStartArgs;
@@ -14,7 +15,6 @@ use crate::config::Config;
 use crate::daemon::state::{LOST_FILE, give_store_to_bridge, note_replaced};
 use crate::daemon::{STORE_FILE, require_finished_restore, store_options};
 use crate::identity::{CreatedParts, Identity, KeyLock, configured_keys, repair_modes};
-use crate::mqqb::wire::Guid;
 use crate::store::Store;
 use crate::telemetry::text::counted;
 

@@ -8,14 +8,14 @@ use std::{env, fs};
 use base64ct::{Base64, Encoding};
 use bytes::Bytes;
 use clap::Args;
+use msmq::net::{RemoteTrace, TracedStep};
+use msmq::remote::PduSummary;
 use serde_json::{Value, json};
 
 use super::context::{CommandContext, Exit, report_failure};
 use super::files::write_new_private;
 use super::output::write_escaped;
 use crate::config::machines::{MachineLogin, PullSource};
-use crate::mqqb::remote::PduSummary;
-use crate::net::{RemoteTrace, TracedStep};
 use crate::version::VERSION;
 
 // The flags of a command that can write a report. A doc comment would replace the command's own help.

@@ -1,10 +1,9 @@
 //! Describes an unreadable packet without its content.
 
 use bytes::Bytes;
+use msmq::remote::QueuedPacket;
+use msmq::wire::{BaseHeader, Malformed, MalformedReason};
 use serde_json::{Value, json};
-
-use crate::mqqb::remote::QueuedPacket;
-use crate::mqqb::wire::{BaseHeader, Malformed, MalformedReason};
 
 /// A shorter run is more likely a number than padding or a name.
 const MIN_RUN: usize = 12;

@@ -7,11 +7,11 @@ use std::path::Path;
 
 use base64ct::{Base64, Encoding};
 use bytes::{Bytes, BytesMut};
+use msmq::wire::{Frame, FrameSplitter, UserMessage};
 use serde::Deserialize;
 
 use super::import_error::ImportFileError;
 use crate::bridge::{PulledPacket, Record};
-use crate::mqqb::wire::{Frame, FrameSplitter, UserMessage};
 
 /// Maximum file size, because the whole file is read into memory.
 pub(super) const MAX_MIB: u64 = 256;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches, value_parser};
+use msmq::net::RemoteTrace;
 use serde_json::json;
 
 use super::PeekArgs;
@@ -14,7 +15,6 @@ use crate::commands::output::CommandOutput;
 use crate::commands::pulling_route::{RemoteTarget, probe_of};
 use crate::config::problem::Escaped;
 use crate::config::{Secret, Settings};
-use crate::net::RemoteTrace;
 
 const REMOTE: &str = "remote";
 const SAVE: &str = "save";

@@ -9,6 +9,8 @@ use std::str::FromStr;
 
 use clap::Args;
 use msmq::Receiver;
+use msmq::net::ListenError;
+use msmq::wire::Guid;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::printed::PrintedMessage;
@@ -16,8 +18,6 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::decode::inspection::DecodeOptions;
 use super::files;
 use super::output::json_line;
-use crate::mqqb::wire::Guid;
-use crate::net::ListenError;
 use crate::security::Keyring;
 use crate::telemetry::text::counted;
 

@@ -3,14 +3,14 @@
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 
+use msmq::net::Peer;
+use msmq::wire::{DeliveryMode, MessageClass, MessageId, SenderId, UserMessage};
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::commands::decode::inspection::{AMBIGUOUS, DecodeOptions, check_signature};
 use crate::commands::printed_body::PrintedBody;
 use crate::config::problem::Escaped;
-use crate::mqqb::wire::{DeliveryMode, MessageClass, MessageId, SenderId, UserMessage};
-use crate::net::Peer;
 use crate::security::Cipher;
 
 /// A received message prepared for output. The field names are those of `--json`.

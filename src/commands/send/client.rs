@@ -6,14 +6,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::bridge::Credentials;
-use crate::mqqb::session::SessionSettings;
-use crate::mqqb::wire::{
+use msmq::net::{Clock, DialError, OutgoingSession, Sender, SenderError};
+use msmq::session::SessionSettings;
+use msmq::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, Malformed, MessageClass, MessageId, MessageProperties, Protocol,
     QueueField, Sid, UserHeader, UserMessage, WideText,
 };
-use crate::net::{Clock, DialError, OutgoingSession, Sender, SenderError};
+
+use crate::bridge::Credentials;
 use crate::security::{
     BodyEncryptionKey, Cipher, EncryptError, Provider, PublicKey, SignError, SignatureForm, SignatureVersion, Signer,
     fill_signed_defaults,

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
+use msmq::net::Clock;
+use msmq::wire::{FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId, Sid};
 use msmq_bodies::TargetFormat;
 use serde_json::json;
 
@@ -20,8 +22,6 @@ use super::{files, format_name};
 use crate::bridge::Credentials;
 use crate::config::problem::Escaped;
 use crate::config::{ParseQuantityError, parse_time};
-use crate::mqqb::wire::{FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId, Sid};
-use crate::net::Clock;
 use crate::security::{Cipher, PublicKey};
 use crate::telemetry::text::shell_quoted;
 

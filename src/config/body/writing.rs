@@ -1,12 +1,12 @@
 //! How a route to MSMQ converts bodies.
 
+use msmq::wire::FormatName;
 use msmq_bodies::{CodePage, Lists, Schema, TargetFormat, WcfOptions, WriteFormat, WriteOptions};
 
 use super::{BodyConversion, BodyPolicy, UNCHANGED, read, read_code_page, read_lists, require_form, schema};
 use crate::config::raw::Section;
 use crate::config::route::SecurityMode;
 use crate::config::{Destination, MsmqTarget};
-use crate::mqqb::wire::FormatName;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Form {

@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+use msmq::wire::{DirectName, FormatName, Protocol, QueuePath};
+
 use super::MachineConfig;
 use crate::config::machine_address::is_host_name;
 use crate::config::problem::{Escaped, Quoted};
 use crate::config::queue_name::{self, is_with_domain};
 use crate::config::queue_name_error::QueueNameError;
-use crate::mqqb::wire::{DirectName, FormatName, Protocol, QueuePath};
 
 /// Why a text does not name a queue that can be pulled. The first `String` is the name as it was written.
 #[derive(Debug, thiserror::Error)]

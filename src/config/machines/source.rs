@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::net::Ipv6Addr;
 use std::path::Path;
 
+use msmq::wire::DirectName;
+
 use super::queue::{self, ip_of, is_same_host};
 use super::section::{MachineSection, Machines};
 use super::{MachineConfig, PullSource};
@@ -12,7 +14,6 @@ use crate::config::queue_name;
 use crate::config::raw::{Context, Located, Section};
 use crate::config::route::{Accepts, Privacy, Route, SecurityMode};
 use crate::config::strength::CipherChoice;
-use crate::mqqb::wire::DirectName;
 
 const PREFETCH: u16 = 32;
 const MAX_PREFETCH: u64 = 256;

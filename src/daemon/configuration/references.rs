@@ -5,6 +5,8 @@ mod no_sender;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
+use msmq::wire::{FormatName, Sid};
+
 use crate::config::files::{MAX_FILE_SIZE, read_bytes};
 use crate::config::problem::{Quoted, suggestion};
 use crate::config::{
@@ -13,7 +15,6 @@ use crate::config::{
 };
 use crate::directory::file::{NameMatch, Snapshot, UserIndex, material};
 use crate::directory::{Machine, PathName, remedy_for_unknown_destination};
-use crate::mqqb::wire::{FormatName, Sid};
 use crate::security::{Cipher, PublicKey};
 
 /// Returns a warning for each reference that the directory lacks. These are not errors, because the directory may

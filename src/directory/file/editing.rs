@@ -10,14 +10,13 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use msmq::wire::{Guid, Sid};
 use toml_edit::{Array, ArrayOfTables, DocumentMut, InlineTable, Item, Table, TableLike, Value};
 
 use super::super::digest;
-use super::BridgeUser;
 use super::copies::Copies;
-use super::{Snapshot, material, reading};
+use super::{BridgeUser, Snapshot, material, reading};
 use crate::config::{Problems, file_error};
-use crate::mqqb::wire::{Guid, Sid};
 use crate::security::Provider;
 
 /// A signing certificate to register for a user or machine.

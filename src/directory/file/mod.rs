@@ -15,23 +15,19 @@ use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use futures_util::future::{BoxFuture, ready};
-
-use super::{Answer, CertificateDigest, Directory, Machine, PathName, Queue, User};
-use crate::config::{Config, Problem, Problems, Severity};
-use crate::mqqb::wire::{Guid, Sid};
-
 pub(crate) use bridge_user::BridgeUser;
 pub use editing::{EditError, NewCertificate, NewMachine, NewUser, add_certificate, add_machine};
 pub(crate) use editing::{add_certificate_for, add_machine_for};
+use futures_util::future::{BoxFuture, ready};
+use msmq::wire::{Guid, Sid};
 pub(crate) use names::UserIndex;
 pub use names::{NameMatch, groups};
 pub(crate) use reading::named_files;
 pub use reading::{read, read_for};
 pub use snapshot::Snapshot;
 
-#[doc(hidden)]
-pub use crate::compat::names::directory_file::*;
+use super::{Answer, CertificateDigest, Directory, Machine, PathName, Queue, User};
+use crate::config::{Config, Problem, Problems, Severity};
 
 /// A directory backed by a TOML file. Cheap to clone; all clones see a reload.
 #[derive(Clone, Debug)]

@@ -3,9 +3,10 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashMap};
 
+use msmq::wire::Sid;
+
 use super::super::User;
 use crate::config::problem::suggestion;
-use crate::mqqb::wire::Sid;
 use crate::security::Trustee;
 
 /// What a name in a sender list refers to.

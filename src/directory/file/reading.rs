@@ -7,6 +7,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use msmq::wire::{Guid, Sid};
 
 use super::super::entries::is_host_name;
 use super::super::{Machine, MachineAddress, PathName, PublicKeys, Queue, User, digest};
@@ -14,12 +15,12 @@ use super::material::MaterialError;
 use super::names::{NameMatch, UserIndex};
 use super::{Snapshot, material};
 use crate::config::file_error::{FileError, PathError};
-use crate::config::files;
 use crate::config::problem::{Quoted, breaks_lines, with_backslash};
 use crate::config::queue_name::{check_spelling, parse_with_hint};
 use crate::config::raw::{Context, Document, Located, Section};
-use crate::config::{Config, FileUse, Problem, Problems, Severity, USUAL_DIRECTORY as USUAL_NAME, warn_of_modes};
-use crate::mqqb::wire::{Guid, Sid};
+use crate::config::{
+    Config, FileUse, Problem, Problems, Severity, USUAL_DIRECTORY as USUAL_NAME, files, warn_of_modes,
+};
 use crate::security::{Access, AccessEntry, AccessList, Provider, PublicKey, Trustee};
 
 /// Size limit for the directory file. A user takes about 150 bytes.
@@ -352,7 +353,7 @@ fn trustee(text: &str) -> Result<Trustee, String> {
         return Ok(Trustee::Everyone);
     }
     if text.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("S-1-")) {
-        return text.parse().map(Trustee::Sid).map_err(|error: crate::mqqb::wire::NotASid| error.to_string());
+        return text.parse().map(Trustee::Sid).map_err(|error: msmq::wire::NotASid| error.to_string());
     }
     check_name(text).map(|()| Trustee::Group(text.to_owned()))
 }

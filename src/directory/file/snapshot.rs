@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use msmq::wire::{Guid, Sid};
+
 use super::super::{CertificateDigest, Machine, PathName, Queue, User, digest};
 use crate::config::queue_name::folded;
-use crate::mqqb::wire::{Guid, Sid};
 
 /// Immutable, indexed contents of a directory file.
 #[derive(Clone, Debug, Default)]

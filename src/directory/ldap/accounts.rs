@@ -1,10 +1,11 @@
 //! Resolves the account names in sender lists against Active Directory.
 
+use msmq::wire::Sid;
+
 use super::super::Unavailable;
 use super::names::{full_name, sid_of};
 use super::searching::Wanted;
 use super::{LdapDirectory, filter};
-use crate::mqqb::wire::Sid;
 
 /// What a name that is used as a group name refers to in Active Directory.
 #[derive(Clone, Debug, PartialEq, Eq)]

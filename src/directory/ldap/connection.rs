@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+pub(super) use ldap3::Scope;
 use ldap3::asn1::{PL, parse_tag};
 use ldap3::controls::{Control, MakeCritical as _, PagedResults, RawControl};
 use ldap3::{
@@ -15,11 +16,10 @@ use ldap3::{
     StdStream,
 };
 use mqbridge_tls::{Advice, ClientConfig};
+use msmq::net::{self, Clock};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
-
-pub(super) use ldap3::Scope;
 
 use super::dn;
 use super::entry::{Entry, referenced_dn};
@@ -27,7 +27,6 @@ use super::guard::{ResponseValidator, check_elements};
 use crate::config::files::read_bytes;
 use crate::config::problem::Escaped;
 use crate::config::{LdapConfig, LdapSecurity, LdapUri, Password};
-use crate::net::{self, Clock};
 
 /// An authenticated connection to one LDAP server. Supports concurrent requests.
 pub(super) struct Connection {

@@ -61,8 +61,9 @@ fn escape(filter: &mut String, byte: u8) {
 
 #[cfg(test)]
 mod tests {
+    use msmq::wire::{Guid, Sid};
+
     use super::*;
-    use crate::mqqb::wire::{Guid, Sid};
 
     #[test]
     fn a_guid_filter_uses_wire_byte_order() {

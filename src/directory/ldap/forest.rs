@@ -6,12 +6,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use msmq::wire::Sid;
+
 use super::super::Unavailable;
 use super::connection::{Scope, Search, SearchControl, of_controller};
 use super::servers::ServerPool;
 use super::{Entry, LdapDirectory, dn, filter};
 use crate::config::LdapUri;
-use crate::mqqb::wire::Sid;
 
 /// How many of a domain's controllers are tried. Each one behind a firewall costs a timeout.
 const MAX_CONTROLLERS: usize = 4;

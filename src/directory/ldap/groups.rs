@@ -1,6 +1,7 @@
 //! Reads the groups of a user, as a machine in the bridge's domain would find them in its token.
 
 use bytes::Bytes;
+use msmq::wire::Sid;
 
 use super::super::{Unavailable, User};
 use super::connection::{Scope, Search};
@@ -9,7 +10,6 @@ use super::names::{SIDS_PER_SEARCH, is_builtin, sid_of};
 use super::rights::GROUPS_RIGHT;
 use super::{LdapDirectory, filter};
 use crate::config::problem::Escaped;
-use crate::mqqb::wire::Sid;
 use crate::security::{AccessList, Groups, Trustee};
 
 /// Only a base search returns these. The second has the universal groups of all domains (MS-ADTS 3.1.1.4.5.20).

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use msmq::wire::SenderId;
+
 use super::super::{AccountState, Answer, Unavailable, UserDetail, UserQuery};
 use super::connection::{Scope, Search};
 use super::machines::QUEUE_MANAGER;
 use super::rights::ACCOUNT_RIGHTS;
 use super::{Entry, LdapDirectory, dn, filter};
 use crate::directory::registration::{DISABLED, is_as_registered};
-use crate::mqqb::wire::SenderId;
 
 const FLAGS: &str = "userAccountControl";
 const COMPUTED_FLAGS: &str = "msDS-User-Account-Control-Computed";

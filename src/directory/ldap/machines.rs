@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use msmq::wire::Guid;
+
 use super::super::entries::is_host_name;
 use super::super::published::read_public_keys;
 use super::super::{Answer, Host, Machine, MachineAddress, PublicKeys, Unavailable};
@@ -10,7 +12,6 @@ use super::searching::Wanted;
 use super::{Entry, LdapDirectory, dn, filter, only, users};
 use crate::config::problem::Escaped;
 use crate::directory::registration::{MAX_COMPUTER_NAME, computer_name};
-use crate::mqqb::wire::Guid;
 
 /// Object class of a queue manager, which is a child of its computer object (MS-MQDSSM 2.2.1).
 pub(super) const QUEUE_MANAGER: &str = "mSMQConfiguration";

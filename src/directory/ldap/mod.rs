@@ -34,7 +34,17 @@ mod users;
 use std::fmt;
 use std::sync::Arc;
 
+pub use accounts::Account;
+pub(crate) use dn::{dns_domain, parent as parent_dn};
+use entry::{Entry, InvalidAttribute};
 use futures_util::future::BoxFuture;
+use msmq::net::Clock;
+use msmq::wire::{Guid, SenderId, Sid};
+use names::NameCache;
+pub use registering::Registrar;
+use searching::Wanted;
+use servers::ServerPool;
+pub use survey::DirectoryCounts;
 
 use super::{
     AccountState, Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User,
@@ -42,20 +52,6 @@ use super::{
 };
 use crate::config::problem::Escaped;
 use crate::config::{LdapConfig, LdapUri};
-use crate::mqqb::wire::{Guid, SenderId, Sid};
-use crate::net::Clock;
-use entry::{Entry, InvalidAttribute};
-use names::NameCache;
-use searching::Wanted;
-use servers::ServerPool;
-
-pub use accounts::Account;
-pub(crate) use dn::{dns_domain, parent as parent_dn};
-pub use registering::Registrar;
-pub use survey::DirectoryCounts;
-
-#[doc(hidden)]
-pub use crate::compat::names::directory_ldap::*;
 
 /// A directory backed by Active Directory. Cheap to clone. Connects on the first lookup.
 #[derive(Clone, Debug)]

@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use lru::LruCache;
+use msmq::Moment;
+use msmq::wire::Sid;
 
 use super::super::Unavailable;
 use super::forest::Forest;
 use super::searching::Wanted;
 use super::{Entry, InvalidAttribute, LdapDirectory, filter};
-use crate::mqqb::Moment;
-use crate::mqqb::wire::Sid;
 
 /// Cache of domain and group names, with the same lifetime as other lookup results.
 #[derive(Debug)]

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use msmq::wire::{Guid, QueuePath};
+
 use super::super::published::access_list;
 use super::super::{Answer, Machine, PathName, PrivacyLevel, Queue, Unavailable};
 use super::connection::{Scope, Search, SearchControl};
@@ -11,7 +13,6 @@ use super::{Entry, InvalidAttribute, LdapDirectory, dn, filter, only};
 use crate::config::problem::Escaped;
 use crate::config::queue_name::folded;
 use crate::directory::registration::queue_names;
-use crate::mqqb::wire::{Guid, QueuePath};
 use crate::security::AccessList;
 
 const ATTRIBUTES: [&str; 8] = [

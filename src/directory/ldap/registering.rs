@@ -2,6 +2,9 @@
 
 use std::collections::HashSet;
 
+use msmq::net::Clock;
+use msmq::wire::Guid;
+
 use super::connection::{Scope, Search, SearchControl};
 use super::entry::Entry;
 use super::searching::Wanted;
@@ -9,8 +12,6 @@ use super::survey::nothing_below;
 use super::{LdapDirectory, dn, filter};
 use crate::config::{LdapConfig, LdapUri};
 use crate::directory::registration::{Attribute, Change, ExistingObjects, Object, child, computer_account};
-use crate::mqqb::wire::Guid;
-use crate::net::Clock;
 
 /// Reads and changes registrations, each at a controller of its own domain. It caches no object and retries no change.
 #[derive(Debug)]

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use msmq::wire::Sid;
 
 use super::super::{Reachability, Unavailable};
 use super::connection::{Scope, Search, SearchResults};
@@ -13,7 +14,6 @@ use super::forest::{Domain, Forest};
 use super::servers::ServerPool;
 use super::{Entry, LdapDirectory, dn};
 use crate::config::problem::Escaped;
-use crate::mqqb::wire::Sid;
 
 /// What a search is for. It asks no more domains than that needs, so that an outage of one does not stop the others.
 #[derive(Clone, Copy)]

@@ -6,6 +6,8 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use mqbridge_backoff::Exponential;
+use msmq::Moment;
+use msmq::net::Clock;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
@@ -13,8 +15,6 @@ use super::super::{Reachability, Unavailable};
 use super::connection::{Connection, LdapFailure, LdapFailureKind, Search, SearchResults, Transport, of_controller};
 use crate::config::problem::Escaped;
 use crate::config::{LdapConfig, LdapUri, Password};
-use crate::mqqb::Moment;
-use crate::net::Clock;
 
 /// Failover among a directory's servers: keeps one connection, opened on demand to the first server that responds.
 ///

@@ -1,10 +1,10 @@
 //! Parses the binary form of an access control list (MS-DTYP 2.4.4, 2.4.5).
 
 use bytes::Bytes;
+use msmq::wire::{Guid, Sid};
 
 use super::security_descriptor::BadDescriptor;
 use super::{take, take_u32};
-use crate::mqqb::wire::{Guid, Sid};
 
 /// Size of the ACL header in bytes.
 const HEADER_SIZE: usize = 1 /* AclRevision */ + 1 /* Sbz1 */ + 2 /* AclSize */ + 2 /* AceCount */ + 2 /* Sbz2 */;

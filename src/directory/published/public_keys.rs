@@ -1,10 +1,10 @@
 //! Encodes and decodes `mSMQEncryptKey`, the public keys of a queue manager.
 
 use bytes::Bytes;
+use msmq::wire::WideText;
 
 use super::super::PublicKeys;
 use super::{Malformed, take, take_u32};
-use crate::mqqb::wire::WideText;
 use crate::security::{Provider, PublicKey};
 
 /// Name of the structure, for error messages.

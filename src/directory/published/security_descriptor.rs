@@ -1,7 +1,8 @@
 //! Derives a queue's send permissions from its security descriptor.
 
+use msmq::wire::Guid;
+
 use super::acl::{self, AceKind, Rights};
-use crate::mqqb::wire::Guid;
 use crate::security::{Access, AccessEntry, AccessList, Trustee};
 
 /// Size of a self-relative descriptor's header, in bytes.

@@ -1,10 +1,10 @@
 //! Encodes and decodes `mSMQSignCertificates`, the certificates of a user or computer.
 
 use bytes::Bytes;
+use msmq::wire::Guid;
 
 use super::super::digest;
 use super::{Malformed, take, take_u32};
-use crate::mqqb::wire::Guid;
 
 /// Name of the structure, for error messages.
 const NAME: &str = "MQUSERSIGNCERTS";

@@ -1,10 +1,10 @@
 //! Computes the changes that bring the existing directory objects to the desired state.
 
 use bytes::Bytes;
+use msmq::wire::Guid;
 
 use super::{REQUIRED_OF_COMPUTER, RegisteredQueue, Registration, digest_value};
 use crate::directory::published::{add_sign_certificate, read_sign_certificates, sign_certificate_identifier};
-use crate::mqqb::wire::Guid;
 
 /// An Active Directory object.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! The security descriptor of a new queue (MS-DTYP 2.4.6).
 
-use crate::mqqb::wire::Guid;
+use msmq::wire::Guid;
 
 /// `msmq-Send`, the control access right to send to a queue: 06bd3202-df3e-11d1-9c86-006008764d0e.
 const MSMQ_SEND: Guid =
@@ -65,9 +65,10 @@ fn entry(kind: u8, mask: u32, object_type: Option<Guid>, sid: &[u8]) -> Vec<u8> 
 
 #[cfg(test)]
 mod tests {
+    use msmq::wire::SenderId;
+
     use super::*;
     use crate::directory::published::access_list;
-    use crate::mqqb::wire::SenderId;
     use crate::security::Groups;
 
     #[test]

@@ -15,24 +15,20 @@ mod report;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-
-use super::ldap::dns_domain;
-use super::published::write_public_keys;
-use super::{PublicKeys, digest};
-use crate::config::{Accepts, Authenticate, Config, Privacy, Route};
-use crate::mqqb::wire::{Guid, QueuePath};
-use crate::security::Provider;
-
 pub use changes::{Attribute, Change, ExistingObjects, Object, UnreadableCertificates, changes, first_certificate};
 pub use ldif::render;
 pub(crate) use ldif::render_as_comments;
+use msmq::wire::{Guid, QueuePath};
 pub(super) use names::queue_names;
 pub use names::{MAX_COMPUTER_NAME, child, computer_account, computer_name, has_too_long_a_name};
 pub use report::{Finding, as_foreign, report, signing, too_long_a_name};
 pub(crate) use report::{has_other_keys, how_to_enable, report_of_foreign, signed_messages};
 
-#[doc(hidden)]
-pub use crate::compat::names::directory_registration::*;
+use super::ldap::dns_domain;
+use super::published::write_public_keys;
+use super::{PublicKeys, digest};
+use crate::config::{Accepts, Authenticate, Config, Privacy, Route};
+use crate::security::Provider;
 
 /// The directory objects that a queue manager should have.
 #[derive(Clone, Debug)]

@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use bytes::Bytes;
+use msmq::wire::{DirectName, Guid, Protocol, QueuePath};
 
 use super::{
     Attribute, DISABLED, ExistingObjects, MAX_COMPUTER_NAME, Object, REQUIRED_OF_COMPUTER, RegisteredQueue,
@@ -12,7 +13,6 @@ use crate::config::own_names::OwnNames;
 use crate::config::{Settings, SignAs};
 use crate::directory::PublicKeys;
 use crate::directory::published::{access_list, read_public_keys, read_sign_certificates};
-use crate::mqqb::wire::{DirectName, Guid, Protocol, QueuePath};
 use crate::security::{Provider, PublicKey};
 
 /// The result of one registration check.

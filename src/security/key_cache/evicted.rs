@@ -3,9 +3,9 @@
 use std::num::NonZeroUsize;
 
 use lru::LruCache;
+use msmq::wire::Guid;
 
 use super::CacheLimit;
-use crate::mqqb::wire::Guid;
 
 /// The source machines and tags of recently evicted keys. It holds nothing secret.
 #[derive(Debug)]

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use lru::LruCache;
+use msmq::Moment;
 
-use crate::mqqb::Moment;
 use crate::security::{Cipher, ProvenKey, Provider, UnwrappedKeys};
 
 /// The memory of a machine without keys, and of a key without its wrapped form. Both include the allocator's rounding

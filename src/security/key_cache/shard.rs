@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use lru::LruCache;
+use msmq::Moment;
+use msmq::wire::Guid;
 
 use super::machine::{CachedKey, KeyId, Machine, Usage};
 use super::{CacheLimits, LookupKind};
-use crate::mqqb::Moment;
-use crate::mqqb::wire::Guid;
 use crate::security::{ProvenKey, UnwrappedKeys};
 
 /// The machines that share one lock. Aligned, so that two locks do not share a cache line.

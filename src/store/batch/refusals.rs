@@ -3,8 +3,9 @@
 //! Any peer can cause unlimited refusals, so a copy is left out if its own queue is full. If the store or the volume is
 //! full, the request fails instead, and the sender keeps the message.
 
+use msmq::sequence::OrderCheck;
+
 use super::{Batch, MessageHistory, QuotaMode, in_stream};
-use crate::mqqb::sequence::OrderCheck;
 use crate::store::{Enqueued, Letter, LetterOutcome, NewMessage, OverflowAction, Refusal, RefusalKind, StoreError};
 
 const fn refused(letter: LetterOutcome) -> Enqueued {

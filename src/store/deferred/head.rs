@@ -5,10 +5,10 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use msmq::wire::UserMessage;
 use tokio::sync::Notify;
 
 use super::{HeadState, Offer, WritePolicy};
-use crate::mqqb::wire::UserMessage;
 use crate::store::depth::Queue;
 use crate::store::{Depth, Position, StoredMessage};
 

@@ -20,10 +20,11 @@ pub(super) mod reservations;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
+use msmq::wire::{MessageId, UserMessage};
+
 use self::pending::{BatchScopes, ExecutionPath, RESERVE};
 use super::request_queue::Request;
 use super::{Enqueued, NewMessage, Position, QueueId, Shared, Store, StoreError, StoredMessage, Stream, answer};
-use crate::mqqb::wire::{MessageId, UserMessage};
 
 /// Policy for when a message is written to disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

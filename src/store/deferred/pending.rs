@@ -3,10 +3,11 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fmt;
 
+use msmq::sequence::{IncomingSequence, OrderCheck};
+use msmq::wire::MessageId;
+
 use super::reservations::IdBlock;
 use super::{Offer, OfferCallback, WritePolicy};
-use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
-use crate::mqqb::wire::MessageId;
 use crate::store::batch::WriterState;
 use crate::store::depth::Queue;
 use crate::store::request_queue::{CompletionCallback, Request};

@@ -7,7 +7,8 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
-use crate::mqqb::wire::{Guid, MessageId};
+use msmq::wire::{Guid, MessageId};
+
 use crate::store::Note;
 
 /// Key range of the reservations in the `notes` table.

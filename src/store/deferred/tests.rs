@@ -1,11 +1,11 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use msmq::wire::{Guid, QueueField};
 use tokio::sync::oneshot;
 
 use super::pending::MAX_DECODED;
 use super::*;
-use crate::mqqb::wire::{Guid, QueueField};
 use crate::store::StoreOptions;
 
 struct Decoded {

@@ -34,13 +34,12 @@ use self::copy::CopyPurpose;
 use self::header::Header;
 use self::pages::PageFile;
 use self::rebuild::StoreBuilder;
+pub(crate) use self::report::{QueueReport, Report};
 use self::root::CommitRoot;
 use self::survey::{IntegrityCheck, read_meta};
 use super::database::{StoreLocation, sync_directory};
 use super::engine_errors::DatabaseFailure;
 use super::{StoreError, queue_names, schema, watermark};
-
-pub(crate) use self::report::{QueueReport, Report};
 
 /// Progress counters of a verify, backup or salvage. Other threads may read them.
 #[derive(Debug, Default)]

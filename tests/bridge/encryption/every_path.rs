@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use mqbridge::bridge::{BridgeParts, Credentials, ReloadInput};
 use mqbridge::directory::file::FileDirectory;
-use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureVersion};
+use msmq::wire::{Guid, UserMessage};
 use test_support::machine::FakeQueueManager;
 
 use super::until;

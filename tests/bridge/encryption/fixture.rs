@@ -8,8 +8,8 @@ use bytes::Bytes;
 use connector_api::memory::MemoryBroker;
 use connector_api::{Address, IncomingMessage, Message};
 use mqbridge::bridge::{Bridge, BridgeParts, Credentials};
-use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::Certificate;
+use msmq::wire::{Guid, UserMessage};
 use test_support::machine::FakeQueueManager;
 
 use super::until;

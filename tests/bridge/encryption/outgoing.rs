@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use mqbridge::bridge::{Credentials, MoveRequest, ReplayRequest};
-use mqbridge::mqqb::wire::{SenderId, UserMessage};
 use mqbridge::security::{
     Authenticity, Certificate, Cipher, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, Provider, SenderIdentity,
     SignatureVersion,
 };
+use msmq::wire::{SenderId, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::thread_log;
 

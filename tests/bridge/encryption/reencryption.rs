@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use connector_api::{Address, Body, Message, Value};
 use mqbridge::bridge::MoveRequest;
-use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{
     Authenticity, BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, Provider, SignatureVersion,
 };
+use msmq::wire::{SecurityHeader, SecurityItem, UserMessage};
 use test_support::thread_log;
 
 use super::fixture::{ALL_KEYS, KeyedBridge};

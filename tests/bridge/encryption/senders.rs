@@ -1,7 +1,7 @@
 //! Both security modes check the sender in the same way. They differ only in who verifies the signature.
 
-use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::SignatureForm;
+use msmq::wire::UserMessage;
 
 use self::Certificate::{Foreign, Missing, Valid, Withdrawn};
 use super::site::{REFUSED, encrypted, is_set, outcome, restart, start};

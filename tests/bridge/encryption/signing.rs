@@ -1,8 +1,8 @@
 //! The sender, version and order of the messages that a route signs.
 
 use connector_api::Value;
-use mqbridge::mqqb::wire::{Guid, SecurityItem, SenderId, UserMessage};
 use mqbridge::security::{Authenticity, BadSignature, ClearBody, SignatureVersion, VerifiedSignature};
+use msmq::wire::{Guid, SecurityItem, SenderId, UserMessage};
 
 use super::fixture::{KeyedBridge, QUEUE, route_out};
 use super::reencryption::route;

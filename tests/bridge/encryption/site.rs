@@ -6,8 +6,8 @@ use connector_api::{Message, Value};
 use mqbridge::bridge::BridgeParts;
 use mqbridge::directory::Directory;
 use mqbridge::directory::file::FileDirectory;
-use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::{BodyEncryptionKey, Cipher, Keyring, Provider};
+use msmq::wire::UserMessage;
 
 use super::eventually;
 use crate::harness::bridge;

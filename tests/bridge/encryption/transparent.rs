@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use connector_api::{Headers, IncomingMessage, Value};
-use mqbridge::mqqb::wire::{DeliveryMode, FormatName, Guid, QueueField, SecurityItem, UserHeader, UserMessage};
 use mqbridge::security::SignatureVersion::{V1, V2};
 use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider};
+use msmq::wire::{DeliveryMode, FormatName, Guid, QueueField, SecurityItem, UserHeader, UserMessage};
 use test_support::thread_log;
 
 use super::fixture::{ALL_KEYS, KeyedBridge, route_out};

@@ -7,8 +7,7 @@ use std::path::Path;
 use mqbridge::bridge::RefusalCode;
 use test_support::machine::FakeQueueManager;
 
-use crate::harness::metrics::expressions_of_dashboard;
-use crate::harness::metrics::{HttpEndpoint, ScrapedMetrics};
+use crate::harness::metrics::{HttpEndpoint, ScrapedMetrics, expressions_of_dashboard};
 use crate::harness::pulled_orders::{pulling, windows};
 use crate::harness::setup::{Setup, inward, route};
 

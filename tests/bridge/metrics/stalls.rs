@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use connector_api::IncomingMessage;
 use jiff::Timestamp;
-use mqbridge::admin::commands::run_status;
 use mqbridge::admin::page::{Hosts, Page, PageOptions};
 use mqbridge::admin::socket::{ControlHandler, ControlSocket, ask_status};
 use mqbridge::bridge::{Disclosure, OutgoingStatus};
-use mqbridge::cli::{ConfigArgs, Exit, StatusArgs};
-use mqbridge::commands::CommandContext;
-use mqbridge::mqqb::wire::{
+use mqbridge::commands::configuration::ConfigArgs;
+use mqbridge::commands::status::{self, StatusArgs};
+use mqbridge::commands::{CommandContext, Exit};
+use mqbridge::telemetry::log;
+use msmq::net::{Clock, StopSwitch};
+use msmq::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField, UserMessage,
     WideText,
 };
-use mqbridge::net::{Clock, StopSwitch};
-use mqbridge::telemetry::log;
 use serde_json::{Value, json};
 use test_support::machine::FakeQueueManager;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
@@ -63,7 +63,7 @@ impl MonitoredBridge {
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let mut surroundings =
             CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: Timestamp::now() };
-        let exit = run_status(&StatusArgs { config, json, keys: false }, &mut surroundings).await;
+        let exit = status::run(&StatusArgs { config, json, keys: false }, &mut surroundings).await;
         assert_eq!(exit, Exit::Done, "{}", String::from_utf8_lossy(&err));
         String::from_utf8(out).unwrap()
     }

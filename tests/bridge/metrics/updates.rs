@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use connector_api::Address;
 use connector_api::memory::PublishResponse;
-use mqbridge::mqqb::wire::{Guid, SecurityItem};
-use mqbridge::net::Clock;
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
+use msmq::net::Clock;
+use msmq::wire::{Guid, SecurityItem};
 use test_support::machine::FakeQueueManager;
 use test_support::transactional_sender::TransactionalSender;
 use tokio::io::AsyncWriteExt;
@@ -438,7 +438,7 @@ async fn a_broker_outage_affects_readiness_but_not_liveness() {
         "{:?}",
         report.not_ready
     );
-    let status = mqbridge::admin::status::render(&report);
+    let status = mqbridge::commands::status::render(&report);
     assert!(status.contains("\nnot ready: route in: connector memory is not connected\n"), "{status}");
     assert!(served.ask("/livez").await.0.starts_with("HTTP/1.1 200 "));
 }

@@ -2,8 +2,8 @@
 
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, IncomingMessage, Value};
-use mqbridge::mqqb::wire::{MAX_PACKET_SIZE, MessageId};
 use mqbridge::security::Jwe;
+use msmq::wire::{MAX_PACKET_SIZE, MessageId};
 use test_support::machine::FakeQueueManager;
 use test_support::packets::guid;
 use test_support::queued_packet::{Placement, QueueForm};

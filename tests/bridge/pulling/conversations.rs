@@ -1,7 +1,7 @@
 //! Pulled messages that are sent on or answered, and replies that are pulled.
 
 use connector_api::{IncomingMessage, Message};
-use mqbridge::mqqb::wire::{MessageId, QueueField, UserMessage};
+use msmq::wire::{MessageId, QueueField, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::RemoteReadServer;

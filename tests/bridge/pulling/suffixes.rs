@@ -1,7 +1,7 @@
 //! Journals, sub-queues and dead-letter queues.
 
 use connector_api::Value;
-use mqbridge::net::Clock;
+use msmq::net::Clock;
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::Dialect;
 use test_support::wait::until;

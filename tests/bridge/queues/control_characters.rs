@@ -1,6 +1,6 @@
 //! Text from other machines stays text in the output of every command.
 
-use mqbridge::mqqb::wire::{QueueField, WideText};
+use msmq::wire::{QueueField, WideText};
 use serde_json::Value;
 
 use crate::harness::process::{NO_BROKER, mqbridge, route, until};

@@ -2,7 +2,7 @@
 
 use connector_api::Address;
 use connector_api::memory::PublishResponse;
-use mqbridge::mqqb::wire::{MessageClass, UserMessage};
+use msmq::wire::{MessageClass, UserMessage};
 use test_support::machine::FakeQueueManager;
 
 use super::{pass, until};

@@ -8,12 +8,12 @@ use mqbridge::bridge::{
     Example, ExampleDelivery, ExampleOutcome, ExplainedProperty, Explainer, FIRST_PRIVATE_ID, NameExplanation, Verdict,
 };
 use mqbridge::directory::file::FileDirectory;
-use mqbridge::mqqb::wire::{
+use mqbridge::store::queues_in;
+use msmq::net::Clock;
+use msmq::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, TransactionHeader, UserKind,
     UserMessage, WideText,
 };
-use mqbridge::net::Clock;
-use mqbridge::store::queues_in;
 use test_support::machine::FakeQueueManager;
 
 use super::{eventually, until};

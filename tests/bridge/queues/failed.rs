@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use mqbridge::mqqb::wire::{UserHeader, UserMessage};
+use msmq::wire::{UserHeader, UserMessage};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use connector_api::memory::PublishResponse;
 use mqbridge::bridge::BridgeParts;
-use mqbridge::mqqb::wire::{Guid, MessageClass, QueueField, UserMessage, WideText};
 use mqbridge::security::{BodyEncryptionKey, Cipher, Provider};
+use msmq::wire::{Guid, MessageClass, QueueField, UserMessage, WideText};
 use test_support::body_encoders;
 use test_support::machine::FakeQueueManager;
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use connector_api::Value;
 use mqbridge::bridge::{BridgeParts, Record};
-use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::SignatureVersion;
+use msmq::wire::UserMessage;
 
 use crate::harness::bridge;
 use crate::harness::flaky_directory::{FlakyDirectory, Outage};

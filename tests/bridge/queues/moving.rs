@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use connector_api::memory::PublishResponse;
 use mqbridge::bridge::{MoveRequest, QueueError};
-use mqbridge::mqqb::wire::{Frame, UserMessage};
+use msmq::wire::{Frame, UserMessage};
 use test_support::machine::FakeQueueManager;
 
 use super::until;

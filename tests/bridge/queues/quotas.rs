@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use connector_api::memory::PublishResponse;
 use mqbridge::bridge::Readiness;
-use mqbridge::mqqb::wire::{Guid, MessageClass, UserMessage};
 use mqbridge::store::{Store, StoreOptions};
+use msmq::wire::{Guid, MessageClass, UserMessage};
 use test_support::machine::FakeQueueManager;
 
 use super::{eventually, until};

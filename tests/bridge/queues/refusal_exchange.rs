@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, Value};
-use mqbridge::mqqb::wire::{MessageClass, WideText};
+use msmq::wire::{MessageClass, WideText};
 use test_support::machine::FakeQueueManager;
 use test_support::transactional_sender::TransactionalSender;
 

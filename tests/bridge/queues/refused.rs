@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use mqbridge::bridge::ReplayRequest;
-use mqbridge::mqqb::wire::{MessageClass, UserHeader, UserMessage};
+use msmq::wire::{MessageClass, UserHeader, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::transactional_sender::TransactionalSender;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use connector_api::Value;
 use mqbridge::bridge::RouteBalance;
-use mqbridge::mqqb::wire::MessageClass;
+use msmq::wire::MessageClass;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use test_support::machine::FakeQueueManager;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use connector_api::memory::PublishResponse;
 use mqbridge::bridge::MoveRequest;
-use mqbridge::mqqb::wire::{DirectField, MessageClass, QueueField, UserHeader, UserMessage, WideText};
-use mqbridge::net::Clock;
+use msmq::net::Clock;
+use msmq::wire::{DirectField, MessageClass, QueueField, UserHeader, UserMessage, WideText};
 use test_support::machine::FakeQueueManager;
 use test_support::transactional_sender::TransactionalSender;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use connector_api::Address;
 use connector_api::memory::PublishResponse::{self, Accept, Unroutable};
-use mqbridge::mqqb::wire::{Guid, UserMessage, WideText};
+use msmq::wire::{Guid, UserMessage, WideText};
 use test_support::thread_log;
 
 use super::{TIMEOUT, eventually, pass, until};

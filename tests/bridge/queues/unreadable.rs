@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use mqbridge::bridge::{BodyForm, Disclosure};
-use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
-use mqbridge::net::{PeerLocation, SendRequest, SessionHandle};
+use msmq::net::{PeerLocation, SendRequest, SessionHandle};
+use msmq::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
 use test_support::transactional_sender::TransactionalSender;
 use tokio::sync::mpsc;
 

@@ -1,16 +1,15 @@
 //! Log events of a reload, and coalescing of reload requests.
 
-use std::fs;
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::mpsc;
-use std::thread;
 use std::time::Instant;
+use std::{fs, thread};
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{DeliveryMode, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId, UserMessage};
+use msmq::wire::{DeliveryMode, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId, UserMessage};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::commands::{count, reload, setup, write};

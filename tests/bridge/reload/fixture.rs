@@ -9,15 +9,14 @@ use connector_api::memory::MemoryBroker;
 use connector_api::{Connector, Message};
 use mqbridge::bridge::{Bridge, BridgeParts, ReloadChanges, ReloadInput, RouteStatus};
 use mqbridge::config::{ActiveConfig, FileFingerprints, Problem};
-use mqbridge::mqqb::session::SendToken;
-use mqbridge::net::OutgoingSession;
 use mqbridge::store::Store;
+use msmq::net::OutgoingSession;
+use msmq::session::SendToken;
 use test_support::wait::TIMEOUT;
 
 use super::gate::{ConnectorGate, GatedConnector};
-use crate::harness::bridge;
-use crate::harness::sender;
 use crate::harness::setup::{Builder, Setup};
+use crate::harness::{bridge, sender};
 
 /// A setup whose connectors pass through a gate that the test controls.
 pub(crate) struct ReloadRig {

@@ -3,8 +3,8 @@
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
-use mqbridge::mqqb::session::SendToken;
-use mqbridge::mqqb::wire::Ping;
+use msmq::session::SendToken;
+use msmq::wire::Ping;
 use test_support::remote_read::RemoteReadServer;
 use test_support::wait::{TIMEOUT, pass, until};
 use testkit::PortBlock;
@@ -12,9 +12,8 @@ use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use super::fixture::{ReloadRig, RunningBridge, send};
-use crate::harness::process;
-use crate::harness::sender;
 use crate::harness::setup::Setup;
+use crate::harness::{process, sender};
 
 const CONFIRMED: &str = "acknowledge = \"confirmed\"";
 const REFUSAL_EXCHANGE: &str = "[on_failure]\nrefused = \"exchange:refused\"";

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mqbridge::mqqb::session::SendToken;
+use msmq::session::SendToken;
 use test_support::wait::{TIMEOUT, eventually, until};
 use tokio::sync::Barrier;
 

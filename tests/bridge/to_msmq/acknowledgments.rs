@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use connector_api::Address;
 use connector_api::memory::PublishResponse;
-use mqbridge::mqqb::wire::{
+use msmq::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, UserMessage, WideText,
 };
 use test_support::machine::FakeQueueManager;

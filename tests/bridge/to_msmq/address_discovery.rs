@@ -1,7 +1,7 @@
 //! Finding machines that have several addresses or are not in the directory.
 
 use connector_api::IncomingMessage;
-use mqbridge::mqqb::wire::{MessageClass, UserMessage};
+use msmq::wire::{MessageClass, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::relay::relay;
 use test_support::thread_log;

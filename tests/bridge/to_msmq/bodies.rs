@@ -1,7 +1,7 @@
 //! The route settings for bodies, in both directions. The formats themselves are tested in `msmq-bodies`.
 
 use connector_api::{IncomingMessage, Message, Value};
-use mqbridge::mqqb::wire::UserMessage;
+use msmq::wire::UserMessage;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::strategy::ValueTree;

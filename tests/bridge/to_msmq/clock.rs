@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use connector_api::IncomingMessage;
-use mqbridge::mqqb::wire::MessageClass;
-use mqbridge::net::Clock;
+use msmq::net::Clock;
+use msmq::wire::MessageClass;
 use test_support::machine::FakeQueueManager;
 use tokio::time::Instant;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mqbridge::mqqb::wire::MessageClass;
+use msmq::wire::MessageClass;
 
 use super::acknowledgments::send_as;
 use super::{bridge_to_offline_machine, bridge_to_online_machine, pass, until};

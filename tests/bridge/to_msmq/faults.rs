@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use connector_api::IncomingMessage;
-use mqbridge::mqqb::wire::{Guid, UserMessage};
+use msmq::wire::{Guid, UserMessage};
 use test_support::machine::FakeQueueManager;
 
 use super::{TIMEOUT, body, bridge_to_offline_machine, bridge_to_online_machine, eventually, until};

@@ -1,7 +1,7 @@
 //! `to.message_id = "guid"` and `to.correlation_id = "msmq-id"`, and the replies of services that use them.
 
 use connector_api::{IncomingMessage, Message, Value};
-use mqbridge::mqqb::wire::{Guid, MessageId, QueueField, UserMessage};
+use msmq::wire::{Guid, MessageId, QueueField, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::thread_log;
 

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserMessage};
 use mqbridge::store::{Medium, Store, StoreOptions};
+use msmq::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserMessage};
 use test_support::machine::FakeQueueManager;
 
 use super::acknowledgments::{message, send};

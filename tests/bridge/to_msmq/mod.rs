@@ -36,7 +36,7 @@ use test_support::wait::{TIMEOUT, eventually, pass, until};
 use crate::harness::setup;
 use crate::harness::setup::{RunningBridge, Setup};
 
-fn body(message: &mqbridge::mqqb::wire::UserMessage) -> String {
+fn body(message: &msmq::wire::UserMessage) -> String {
     String::from_utf8(message.properties.body.to_vec()).unwrap()
 }
 

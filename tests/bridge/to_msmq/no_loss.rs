@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use connector_api::{IncomingMessage, Value};
-use mqbridge::mqqb::wire::{MessageClass, UserHeader, UserMessage};
+use msmq::wire::{MessageClass, UserHeader, UserMessage};
 use test_support::machine::FakeQueueManager;
 
 use super::acknowledgments::send_as;

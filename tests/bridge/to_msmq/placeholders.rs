@@ -1,7 +1,7 @@
 //! Placeholders in `to.type`, `to.headers` and `to.label`.
 
 use connector_api::{IncomingMessage, MESSAGE_TYPE, Value};
-use mqbridge::mqqb::wire::WideText;
+use msmq::wire::WideText;
 
 use super::bodies::sent;
 use super::{bridge_to_online_machine, until};

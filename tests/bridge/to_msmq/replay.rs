@@ -1,7 +1,7 @@
 //! An operator resends dead letters to their original destination.
 
 use mqbridge::bridge::{MoveRequest, OperationCounts};
-use mqbridge::mqqb::wire::{MessageClass, UserMessage};
+use msmq::wire::{MessageClass, UserMessage};
 
 use super::acknowledgments::send_as;
 use super::transactional::setup;

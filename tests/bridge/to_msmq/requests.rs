@@ -3,7 +3,7 @@
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, IncomingMessage, Message, Value};
 use futures_util::FutureExt;
-use mqbridge::mqqb::wire::{Guid, MessageClass, MessageId, QueueField, UserMessage};
+use msmq::wire::{Guid, MessageClass, MessageId, QueueField, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::thread_log;
 

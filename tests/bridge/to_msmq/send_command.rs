@@ -1,9 +1,8 @@
 //! `mqbridge send --delivery transactional` to a bridge, and to a machine that answers differently.
 
 use bytes::BytesMut;
-use mqbridge::admin::commands::run_send;
-use mqbridge::cli::{self, Command, Exit};
-use mqbridge::commands::CommandContext;
+use clap::Parser;
+use mqbridge::commands::{Cli, Command, CommandContext, Exit};
 use msmq::acks::final_ack;
 use msmq::net::Clock;
 use msmq::session::{Event, Outgoing, SendToken, Session, SessionSettings, Settled};
@@ -23,12 +22,12 @@ async fn send_to_port(port: u16, queue: &str, arguments: &str) -> (Exit, String)
     let destination = format!(r"DIRECT=OS:bridge01\private$\{queue}");
     let port = port.to_string();
     let fixed = ["mqbridge", "send", "--to", &destination, "--host", "127.0.0.1", "--port", &port, "--body", "b"];
-    let all = fixed.into_iter().chain(arguments.split_whitespace()).map(Into::into);
-    let Ok(Command::Send(args)) = cli::parse(all).map(|cli| cli.command) else { panic!("{arguments}") };
+    let all = fixed.into_iter().chain(arguments.split_whitespace());
+    let Ok(Command::Send(args)) = Cli::try_parse_from(all).map(|cli| cli.command) else { panic!("{arguments}") };
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let mut world =
         CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: jiff::Timestamp::now() };
-    let exit = run_send(*args, &mut world).await;
+    let exit = mqbridge::commands::send::run(*args, &mut world).await;
     (exit, String::from_utf8([out, err].concat()).unwrap())
 }
 
@@ -113,7 +112,7 @@ async fn a_message_without_a_route_is_not_reported_as_a_success() {
         assert_eq!(exit, Exit::Done, "{text}");
         assert!(text.ends_with(" (stored or refused)\n") && text.lines().count() == 1, "{text}");
     }
-    let status = mqbridge::admin::status::render(&bridge.report());
+    let status = mqbridge::commands::status::render(&bridge.report());
     assert!(status.contains("\n1 message matched no route\n"), "{status}");
 
     let (exit, text) = send(&bridge, "plain", "--wait-final --count 3 --delivery express").await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use connector_api::Connector;
 use futures_util::FutureExt;
-use mqbridge::mqqb::wire::{MessageClass, OrderAckBody, TxSequenceId, UserMessage};
+use msmq::wire::{MessageClass, OrderAckBody, TxSequenceId, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::thread_log;

@@ -3,8 +3,7 @@
 use connector_api::IncomingMessage;
 use test_support::machine::FakeQueueManager;
 
-use super::body;
-use super::eventually;
+use super::{body, eventually};
 use crate::harness::setup::{Setup, incoming, route};
 
 const EXPIRATION: u64 = 90_000;

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use connector_api::IncomingMessage;
-use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, TransactionHeader, UserHeader, UserMessage};
+use msmq::wire::{DeliveryMode, Guid, MessageClass, TransactionHeader, UserHeader, UserMessage};
 use test_support::machine::FakeQueueManager;
 
 use super::acknowledgments::send_as;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use connector_api::{Headers, IncomingMessage, Value};
-use mqbridge::mqqb::wire::{DeliveryMode, FormatName, MessageId};
+use msmq::wire::{DeliveryMode, FormatName, MessageId};
 use test_support::machine::FakeQueueManager;
 use test_support::wait::rejections;
 
@@ -210,8 +210,7 @@ async fn replies_are_routed_in_both_directions() {
     let bridge = setup.start().await;
     let mut request = super::acknowledgments::message(r"OS:bridge01\private$\requests", 1);
     let queue: FormatName = machine.queue("replies").to_uppercase().parse().unwrap();
-    request.user.response =
-        mqbridge::mqqb::wire::QueueField::naming(&queue, request.user.queue_manager_address).unwrap();
+    request.user.response = msmq::wire::QueueField::naming(&queue, request.user.queue_manager_address).unwrap();
     super::acknowledgments::send(bridge.address, &[request.clone()]).await;
     let arrived = eventually("the request", || setup.system.arrived().pop()).await;
     assert_eq!(arrived.reply_to.as_deref(), Some("out"));

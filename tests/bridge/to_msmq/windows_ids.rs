@@ -1,7 +1,7 @@
 //! Message IDs as Windows prints them: .NET uses a signed ordinal, COM uses braces and upper case.
 
 use connector_api::{IncomingMessage, Value};
-use mqbridge::mqqb::wire::{MessageId, UserMessage};
+use msmq::wire::{MessageId, UserMessage};
 
 use super::acknowledgments::{message, send};
 use super::{body, bridge_to_online_machine, eventually};

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use connector_api::Address;
 use connector_api::memory::PublishResponse;
 use mqbridge::bridge::{MoveRequest, ReloadInput};
-use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserKind};
 use mqbridge::store::Store;
+use msmq::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserKind};
 use test_support::machine::FakeQueueManager;
 use test_support::transactional_sender::TransactionalSender;
 use test_support::wait::pass;
@@ -185,7 +185,7 @@ async fn rule_13_the_order_acknowledgment_waits_a_few_seconds_for_administration
     let mut asking = scene.sender.message(0, 1);
     asking.properties.ack_request = AckRequest(0x0F);
     asking.user.admin = QueueField::naming(&admin.queue("acks").parse::<FormatName>().unwrap(), Guid::NULL).unwrap();
-    let clock = mqbridge::net::Clock::start();
+    let clock = msmq::net::Clock::start();
     let start = clock.instant(clock.now());
     scene.sender.throw(&asking).await;
     scene.sender.throw(&scene.sender.message(1, 2)).await;
@@ -233,7 +233,7 @@ async fn a_large_message_waits_longer_for_its_confirm_and_is_then_written() {
     scene.setup.system.block("slow");
     let mut message = scene.sender.message(0, 1);
     message.properties.set_body(Bytes::from(vec![0; 4_000_000]), 0);
-    let (queue, clock) = (scene.store.find(r"private$\orders").unwrap(), mqbridge::net::Clock::start());
+    let (queue, clock) = (scene.store.find(r"private$\orders").unwrap(), msmq::net::Clock::start());
     let sent = clock.now();
     scene.sender.throw(&message).await;
     until("it is written", || scene.store.depth(queue).messages == 1 && scene.store.heads().is_empty()).await;

@@ -1,6 +1,6 @@
 //! Which acknowledgments are sent only on request, and where they are sent.
 
-use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, QueueField, TransactionHeader, UserHeader, UserMessage};
+use msmq::wire::{DeliveryMode, MessageClass, QueueField, TransactionHeader, UserHeader, UserMessage};
 use test_support::transactional_sender::TransactionalSender;
 
 use super::sequencing::{arrived, called, numbers, read, setup};

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use connector_api::Address;
 use connector_api::memory::PublishResponse;
-use mqbridge::mqqb::wire::{
+use msmq::wire::{
     AckRequest, BaseHeader, DebugHeader, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, UserKind,
     UserMessage,
 };

@@ -3,8 +3,8 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, UserMessage};
-use mqbridge::net::Clock;
+use msmq::net::Clock;
+use msmq::wire::{DeliveryMode, MessageClass, UserMessage};
 use test_support::transactional_sender::TransactionalSender;
 
 use super::sequencing::{QUEUE, arrived, numbers, read};

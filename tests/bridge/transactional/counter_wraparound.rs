@@ -1,8 +1,8 @@
 //! Wraparound of the 16-bit session counters (MS-MQQB 3.1.1.3.1, A-48).
 
-use mqbridge::mqqb::session::{SendToken, SessionSettings};
-use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageId};
-use mqbridge::net::{Clock, dial};
+use msmq::net::{Clock, dial};
+use msmq::session::{SendToken, SessionSettings};
+use msmq::wire::{DeliveryMode, Guid, MessageId};
 use test_support::transactional_sender::TransactionalSender;
 
 use super::sequencing::{QUEUE, setup};

@@ -1,7 +1,7 @@
 //! A sender may leave the messages that a session has acknowledged to its resend timer, and begin its next session with a
 //! later one. The order acknowledgment of that one must not delete them.
 
-use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, TxSequenceId};
+use msmq::wire::{DeliveryMode, MessageClass, TxSequenceId};
 use test_support::transactional_sender::{SEQUENCE, TransactionalSender, order_body};
 
 use super::sequencing::{QUEUE, arrived, called, numbers};

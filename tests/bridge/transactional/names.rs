@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mqbridge::bridge::ReloadInput;
-use mqbridge::mqqb::wire::Guid;
+use msmq::wire::Guid;
 use test_support::transactional_sender::TransactionalSender;
 
 use super::sequencing::{QUEUE, arrived, called, numbers, read, setup};

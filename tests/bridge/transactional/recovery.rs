@@ -1,6 +1,6 @@
 //! Sequence state and pending acknowledgments survive crashes and disconnects.
 
-use mqbridge::mqqb::wire::{FormatName, QueueField};
+use msmq::wire::{FormatName, QueueField};
 use test_support::transactional_sender::TransactionalSender;
 
 use super::sequencing::{QUEUE, arrived, called, numbers, read, setup};

@@ -1,7 +1,7 @@
 //! A refused transactional message consumes its sequence number, and its sender is always notified.
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
+use msmq::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
 use test_support::transactional_sender::TransactionalSender;
 
 use super::sequencing::{QUEUE, arrived, called, numbers, read, setup};
@@ -89,9 +89,9 @@ async fn a_transactional_queue_refuses_non_transactional_messages() {
     sender.connect(bridge.address).await;
     let mut plain = sender.message(0, 1);
     plain.delivery = DeliveryMode::Recoverable;
-    plain.properties.ack_request = mqbridge::mqqb::wire::AckRequest(0x0F);
-    let admin: mqbridge::mqqb::wire::FormatName = sender.machine.queue("acks").parse().unwrap();
-    plain.user.admin = mqbridge::mqqb::wire::QueueField::naming(&admin, Guid::NULL).unwrap();
+    plain.properties.ack_request = msmq::wire::AckRequest(0x0F);
+    let admin: msmq::wire::FormatName = sender.machine.queue("acks").parse().unwrap();
+    plain.user.admin = msmq::wire::QueueField::naming(&admin, Guid::NULL).unwrap();
     sender.send(&[plain]).await;
     let answer = sender.machine.wait_for(1).await.remove(0);
     assert_eq!(answer.properties.class, MessageClass::NACK_NOT_TRANSACTIONAL_MSG);

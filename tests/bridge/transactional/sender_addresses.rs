@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use mqbridge::mqqb::wire::{DeliveryMode, UserMessage};
+use msmq::wire::{DeliveryMode, UserMessage};
 use test_support::relay::relay;
 use test_support::transactional_sender::TransactionalSender;
 

@@ -1,7 +1,7 @@
 //! Acceptance of transactional messages, and the acknowledgments that their sender receives.
 
 use connector_api::Value;
-use mqbridge::mqqb::wire::{
+use msmq::wire::{
     BaseHeader, DebugHeader, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, TxSequenceId,
     UserMessage,
 };

@@ -1,7 +1,7 @@
 //! The kept messages and the shared ledger of a killed bridge of version 0.3.0, and of one of 0.7.0.
 
 use connector_api::{Address, IncomingMessage};
-use mqbridge::mqqb::wire::{MessageClass, UserMessage};
+use msmq::wire::{MessageClass, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::thread_log;
 use test_support::upgrade_fixtures::{manifest, unpack};

@@ -11,11 +11,11 @@ use connector_api::memory::MemoryBroker;
 use mqbridge::bridge::{Bridge, BridgeParts, ReplayRequest};
 use mqbridge::directory::cached::CachedDirectory;
 use mqbridge::directory::ldap::LdapDirectory;
-use mqbridge::mqqb::wire::{
+use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
+use msmq::net::{Clock, DialError};
+use msmq::wire::{
     DeliveryMode, FormatName, Guid, MessageId, QueueField, SecurityHeader, SecurityItem, Sid, UserMessage,
 };
-use mqbridge::net::{Clock, DialError};
-use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 use test_support::wait::until;
 
 use super::ber::entry;

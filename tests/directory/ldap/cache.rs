@@ -11,8 +11,8 @@ use mqbridge::directory::cached::{CacheCounts, CachedDirectory};
 use mqbridge::directory::{
     Answer, CertificateDigest, Directory, Machine, PathName, PublicKeys, Queue, Unavailable, User,
 };
-use mqbridge::mqqb::wire::{Guid, Sid};
-use mqbridge::net::Clock;
+use msmq::net::Clock;
+use msmq::wire::{Guid, Sid};
 use tokio::time::{advance, sleep};
 
 use super::fake_domain::{alice, senders, win01};

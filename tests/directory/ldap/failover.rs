@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use mqbridge::config::{LdapUri, PasswordSource};
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::{Directory as _, Unavailable};
-use mqbridge::net::Clock;
+use msmq::net::Clock;
 use test_support::event_log::EventLog;
 use test_support::wait::{TIMEOUT, pass, until};
 use tokio::net::{TcpListener, TcpStream};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mqbridge::config::{LdapConfig, LdapUri, Password, PasswordSource};
 use mqbridge::directory::published::write_sign_certificates;
-use mqbridge::mqqb::wire::{Guid, Sid};
+use msmq::wire::{Guid, Sid};
 
 use super::ber::entry;
 use super::server::{LdapRequest, ScriptedResponse, SearchRequest, issue};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use mqbridge::config::{LdapConfig, PasswordSource};
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::{Directory as _, Unavailable};
-use mqbridge::net::Clock;
+use msmq::net::Clock;
 
 use super::fake_domain::{alice, config, domain, pki};
 use super::server::{FakeServer, LdapRequest, ScriptedResponse};

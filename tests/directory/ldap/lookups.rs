@@ -6,9 +6,9 @@ use std::time::Duration;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::published::write_sign_certificates;
 use mqbridge::directory::{Directory as _, Host, MachineAddress, PrivacyLevel, PublicKeys, Unavailable, User, digest};
-use mqbridge::mqqb::wire::{Guid, SenderId};
-use mqbridge::net::Clock;
 use mqbridge::security::Groups;
+use msmq::net::Clock;
+use msmq::wire::{Guid, SenderId};
 use test_support::event_log::{EventLog, assert_reason};
 use test_support::wait::{pass, until};
 
@@ -38,7 +38,7 @@ async fn a_user_is_found_by_sid_and_by_certificate_with_groups_and_certificates(
     assert_eq!(directory.user_by_certificate(digest(b"nobody's")).await.unwrap(), None);
 }
 
-fn unknown_sid() -> mqbridge::mqqb::wire::Sid {
+fn unknown_sid() -> msmq::wire::Sid {
     "S-1-5-21-1-2-3-9999".parse().unwrap()
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::{Directory as _, Unavailable};
-use mqbridge::net::Clock;
+use msmq::net::Clock;
 
 use super::ber::{self, element, entry};
 use super::fake_domain::{ALICE_DN, alice, but, config, domain, pki};

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use mqbridge::directory::ldap::Account;
-use mqbridge::mqqb::wire::Guid;
+use msmq::wire::Guid;
 
 use super::ber::entry;
 use super::commands::{LdapInstallation, counted};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use connector_api::{Address, IncomingMessage};
 use mqbridge::directory::PublicKeys;
 use mqbridge::directory::published::write_public_keys;
-use mqbridge::mqqb::wire::Guid;
+use msmq::wire::Guid;
 use test_support::machine::FakeQueueManager;
 use testkit::skip;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use connector_api::Value;
 use mqbridge::directory::published::write_sign_certificates;
-use mqbridge::mqqb::wire::{Guid, Sid, UserMessage};
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
+use msmq::wire::{Guid, Sid, UserMessage};
 
 use super::bridge::{LdapBridge, message, message_to, route};
 use super::fake_domain::{ALICE_DN, alice, but, domain, orders, queue_that_takes, senders, user};

@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use mqbridge::config::PasswordSource;
 use mqbridge::directory::Directory as _;
 use mqbridge::directory::ldap::LdapDirectory;
-use mqbridge::net::Clock;
+use msmq::net::Clock;
 use test_support::projected_volume::ProjectedVolume;
 
 use super::commands::{LdapInstallation, counted};

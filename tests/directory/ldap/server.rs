@@ -8,7 +8,7 @@ use std::thread;
 
 use mqbridge::config::LdapUri;
 use mqbridge::directory::ldap::LdapDirectory;
-use mqbridge::net::Clock;
+use msmq::net::Clock;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};

@@ -34,14 +34,14 @@ fn check_reads_the_files_of_the_login_and_opens_no_connection() {
 mod on_proton {
     use std::time::Duration;
 
-    use crate::harness::process::{BridgeProcess, until};
-    use crate::harness::sender::{deliver, message};
-    use crate::harness::terminal::words;
-    use mqbridge::mqqb::wire::UserMessage;
+    use msmq::wire::UserMessage;
     use serde_json::{Map, Value, json};
     use testkit::{BrokerProfile, Outage, ProtonBroker, TokenServer};
 
     use super::*;
+    use crate::harness::process::{BridgeProcess, until};
+    use crate::harness::sender::{deliver, message};
+    use crate::harness::terminal::words;
 
     /// How long the broker honours a token, on its own clock, which moves only when a test advances it.
     const BROKER_LIFETIME: u32 = 100;

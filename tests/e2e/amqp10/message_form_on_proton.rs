@@ -1,6 +1,6 @@
 //! What the form of messages on each kind of broker means for the routes of a running bridge.
 
-use mqbridge::mqqb::wire::{DeliveryMode, UserMessage};
+use msmq::wire::{DeliveryMode, UserMessage};
 use serde_json::{Value, json};
 use testkit::{BrokerProfile, ProtonBroker};
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use mqbridge::mqqb::wire::DeliveryMode;
+use msmq::wire::DeliveryMode;
 use serde_json::{Value, json};
 use testkit::{ProtonBroker, Proxy};
 

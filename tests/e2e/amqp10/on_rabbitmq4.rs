@@ -1,6 +1,6 @@
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
-use mqbridge::mqqb::wire::{DeliveryMode, WideText};
+use msmq::wire::{DeliveryMode, WideText};
 use testkit::SharedBroker;
 
 use super::{WINDOWS_QUEUE, assert_command, route_to, setup};

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use mqbridge::mqqb::wire::Guid;
+use msmq::wire::Guid;
 use serde_json::Value;
 use testkit::PortBlock;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Instant;
 
-use mqbridge::mqqb::wire::MessageClass;
+use msmq::wire::MessageClass;
 use rand::RngExt;
 use rand::rngs::StdRng;
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use mqbridge::net::Listener;
+use msmq::net::Listener;
 use testkit::PortBlock;
 use tokio::runtime::Runtime;
 

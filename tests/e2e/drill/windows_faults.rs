@@ -5,9 +5,9 @@ use std::path::Path;
 
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
-use mqbridge::mqqb::session::{SendToken, SessionSettings};
-use mqbridge::mqqb::wire::Guid;
-use mqbridge::net::{Clock, dial};
+use msmq::net::{Clock, dial};
+use msmq::session::{SendToken, SessionSettings};
+use msmq::wire::Guid;
 use serde_json::Value;
 use test_support::machine::FakeQueueManager;
 use test_support::relay::relay;

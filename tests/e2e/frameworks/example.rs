@@ -9,7 +9,7 @@ use lapin::options::{
 };
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Confirmation, ExchangeKind};
-use mqbridge::mqqb::wire::{DeliveryMode, Guid, TransactionHeader, TxSequenceId, UserMessage};
+use msmq::wire::{DeliveryMode, Guid, TransactionHeader, TxSequenceId, UserMessage};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 

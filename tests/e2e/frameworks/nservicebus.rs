@@ -3,7 +3,7 @@
 
 use lapin::types::FieldTable;
 use lapin::{BasicProperties, ExchangeKind};
-use mqbridge::mqqb::wire::{MessageId, QueueField};
+use msmq::wire::{MessageId, QueueField};
 use serde_json::Value;
 
 use super::example::{Headers, Rabbit, TRACEPARENT, Windows, as_text, file, headers, table, to_string};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mqbridge::mqqb::wire::WideText;
+use msmq::wire::WideText;
 use serde_json::json;
 use test_support::management::Administrator;
 use testkit::PrivateCluster;

@@ -2,7 +2,7 @@
 //! repeated ids. The swarm does the same for failures.
 
 use lapin::BasicProperties;
-use mqbridge::mqqb::wire::UserHeader;
+use msmq::wire::UserHeader;
 use serde_json::json;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 

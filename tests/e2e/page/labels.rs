@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use mqbridge::mqqb::wire::{UserMessage, WideText};
+use msmq::wire::{UserMessage, WideText};
 use serde_json::json;
 use testkit::{PortBlock, ProtonBroker, SharedBroker};
 

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use mqbridge::mqqb::wire::WideText;
+use msmq::wire::WideText;
 use serde_json::Value;
 use testkit::{PortBlock, SharedBroker};
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use mqbridge::admin::page::{EVERY, HTML, History, ICON, KEPT, PageStatus, SCRIPT, STYLE, SetAside};
 use mqbridge::bridge::StatusReport;
-use mqbridge::mqqb::Moment;
+use msmq::Moment;
 use serde_json::{Value, json};
 
 /// The simulated uptime at the time of the screenshot, in seconds.

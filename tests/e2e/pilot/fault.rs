@@ -1,6 +1,6 @@
 //! Faults that can be injected into the individual checks (rows) of the pilot script.
 
-use mqbridge::mqqb::wire::{BaseHeader, MessageClass, UserMessage, WideText};
+use msmq::wire::{BaseHeader, MessageClass, UserMessage, WideText};
 
 #[derive(Clone, Copy)]
 pub(super) enum InjectedFault {

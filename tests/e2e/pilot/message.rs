@@ -2,14 +2,14 @@
 
 use base64ct::{Base64, Encoding};
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{
-    AckRequest, DeliveryMode, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TransactionHeader, UserHeader,
-    UserMessage, WideText,
-};
-use mqbridge::net::Clock;
 use mqbridge::security::{
     Authenticity, BodyEncryptionKey, Certificate, Cipher, ClearBody, HashAlgorithm, Keyring, PrivateKey, Provider,
     SignatureForm, SignatureVersion, Signer,
+};
+use msmq::net::Clock;
+use msmq::wire::{
+    AckRequest, DeliveryMode, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TransactionHeader, UserHeader,
+    UserMessage, WideText,
 };
 use serde_json::{Value, json};
 

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use mqbridge::mqqb::session::SessionSettings;
-use mqbridge::mqqb::wire::{Guid, MAX_PACKET_SIZE, UserMessage};
-use mqbridge::net::{
+use msmq::net::{
     Clock, LinkSettings, Listener, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SendRequest,
     SessionHandler, SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle, StopSwitch,
 };
+use msmq::session::SessionSettings;
+use msmq::wire::{Guid, MAX_PACKET_SIZE, UserMessage};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 

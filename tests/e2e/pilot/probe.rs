@@ -10,8 +10,8 @@ mod pull_probe;
 
 use std::fs;
 
-use mqbridge::mqqb::wire::FormatName;
-use mqbridge::net::RemoteMachine;
+use msmq::net::RemoteMachine;
+use msmq::wire::FormatName;
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::{CallKind, Fault, LoginRefusal, RemoteReadServer};
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mqbridge::mqqb::remote::QueuedPacket;
-use mqbridge::mqqb::wire::{Guid, MessageClass, QueueField, UserMessage};
+use msmq::remote::QueuedPacket;
+use msmq::wire::{Guid, MessageClass, QueueField, UserMessage};
 use serde_json::{Value, json};
 use test_support::queued_packet::from_session;
 use test_support::remote_read::{ANONYMOUS, Access, Ack, CallKind, Handle, RemoteReadServer, Rights, Share};

@@ -5,8 +5,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use mqbridge::mqqb::sequence::{IncomingSequence, OrderCheck, SequencePosition};
-use mqbridge::mqqb::wire::{
+use msmq::sequence::{IncomingSequence, OrderCheck, SequencePosition};
+use msmq::wire::{
     AckRequest, DeliveryMode, FinalAckBody, Guid, MessageClass, MessageId, TransactionHeader, TxSequenceId, UserHeader,
     UserKind, UserMessage,
 };

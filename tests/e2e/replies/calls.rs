@@ -3,7 +3,7 @@
 use std::process::{Child, Command, Stdio};
 
 use lapin::BasicProperties;
-use mqbridge::mqqb::wire::UserMessage;
+use msmq::wire::UserMessage;
 use serde_json::{Value, json};
 use testkit::{Proxy, SharedBroker};
 

@@ -1,11 +1,11 @@
 //! Generates seeded random messages that cover every form of every signed field.
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{
+use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use msmq::wire::{
     AckRequest, AddressList, DeliveryMode, DirectField, Guid, ListName, MessageClass, MessageId, MultiQueueHeader,
     QueueField, UserMessage, WideText,
 };
-use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 
 use super::specification::{QueueHashForm, ReferenceSignatureVersion, ReferenceSigner, fixture};
 use crate::harness::sender::{now, source};

@@ -1,7 +1,7 @@
 //! An independent implementation of MS-MQMQ 2.5 signatures, with both interpretations of the queue fields.
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{FormatName, QueueField, SecurityHeader, SecurityItem, UserMessage};
+use msmq::wire::{FormatName, QueueField, SecurityHeader, SecurityItem, UserMessage};
 use rsa::pkcs1v15::Pkcs1v15Sign;
 use rsa::pkcs8::DecodePrivateKey;
 use sha2::{Digest, Sha256};

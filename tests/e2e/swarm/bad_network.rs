@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use mqbridge::mqqb::wire::MessageClass;
+use msmq::wire::MessageClass;
 use test_support::receiver::OrderAckMode;
 use testkit::PrivateCluster;
 

@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use msmq::wire::MessageClass;
 use rand::RngExt;
 use test_support::receiver::OrderAckMode;
+use testkit::Proxy;
 
 use super::case::{Action, Change, Fault};
 use super::preload::Disk;
@@ -12,8 +14,6 @@ use super::relay::Relay;
 use super::route::Route;
 use super::run::Deadline;
 use super::world::World;
-use mqbridge::mqqb::wire::MessageClass;
-use testkit::Proxy;
 
 /// The store's longest pause between attempts to reopen. It counts real time, which the test does not skip.
 const STORE_BACKOFF: Duration = Duration::from_millis(3200);

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use mqbridge::mqqb::wire::Guid;
+use msmq::wire::Guid;
 use serde_json::Value;
 use testkit::{PortBlock, PrivateBroker, Proxy};
 

@@ -9,13 +9,13 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use mqbridge::mqqb::Moment;
-use mqbridge::mqqb::session::{Event, Outgoing, SendToken, Session, SessionSettings, Settled};
-use mqbridge::mqqb::wire::{
+use mqbridge::security::{BodyEncryptionKey, Cipher, Provider};
+use msmq::Moment;
+use msmq::session::{Event, Outgoing, SendToken, Session, SessionSettings, Settled};
+use msmq::wire::{
     DeliveryMode, FrameSplitter, Guid, MAX_PACKET_SIZE, MessageId, OrderAckBody, TransactionHeader, TxSequenceId,
     UserHeader, UserKind, UserMessage, WideText,
 };
-use mqbridge::security::{BodyEncryptionKey, Cipher, Provider};
 use testkit::PortBlock;
 
 use super::case::{RouteCase, Security};

@@ -2,10 +2,11 @@
 
 use std::io::{self, Read};
 
-use mqbridge::admin::describe::capture::{
+use mqbridge::commands::decode::capture::{
     CaptureCounts, CaptureError, CapturedPacket, Ports, is_capture, read_capture,
 };
-use mqbridge::admin::describe::{Content, Looking as DecodeOptions, decode_file, in_words};
+use mqbridge::commands::decode::inspection::DecodeOptions;
+use mqbridge::commands::decode::packets::{Content, decode_file, in_words};
 
 /// Checks that any file can be decoded, that all packets found are in the file, and that reading it in chunks gives the
 /// same result.

@@ -5,8 +5,8 @@ use mqbridge::directory::published::{
     access_list, add_sign_certificate, read_public_keys, read_sign_certificates, write_public_keys,
     write_sign_certificates,
 };
-use mqbridge::mqqb::wire::{Guid, SenderId, Sid};
 use mqbridge::security::{AccessList, Groups};
+use msmq::wire::{Guid, SenderId, Sid};
 
 /// The outer DER structure of a certificate.
 const CERTIFICATE: &[u8] = &[0x30, 0x02, 0x05, 0x00];

@@ -5,11 +5,11 @@ use std::sync::LazyLock;
 
 use base64ct::{Base64, Encoding};
 use bytes::{Bytes, BytesMut};
-use mqbridge::mqqb::wire::{FrameSplitter, MAX_PACKET_SIZE, Packet, SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{
     Authenticity, Certificate, Cipher, CipherPolicy, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, PrivateKey,
     PublicKey, SenderIdentity, SignaturePolicy, SignatureVersion, Trust, UserCertificate,
 };
+use msmq::wire::{FrameSplitter, MAX_PACKET_SIZE, Packet, SecurityHeader, SecurityItem, UserMessage};
 use rand::{TryCryptoRng, TryRng};
 
 const KEY: &str = include_str!("../../fixtures/vectors/keys/qm-local-512.pem");

@@ -14,9 +14,9 @@ use connector_api::{Address, IncomingMessage};
 use mqbridge::bridge::BridgeParts;
 use mqbridge::directory::Directory;
 use mqbridge::directory::file::FileDirectory;
-use mqbridge::mqqb::wire::Guid;
-use mqbridge::net::Clock;
 use mqbridge::store::Store;
+use msmq::net::Clock;
+use msmq::wire::Guid;
 use test_support::machine::FakeQueueManager;
 
 pub use self::builder::Builder;

@@ -9,7 +9,7 @@ use mqbridge::config::{
     Accepts, Authenticate, Expiry, ExtensionPolicy, FailureDestination, HttpConfig, LogFormat, LogLevel, OnQuota,
     Placeholder, Privacy, SecurityMode, Senders, Signature, Summary, Unroutable, UriSource,
 };
-use mqbridge::mqqb::wire::QueuePath;
+use msmq::wire::QueuePath;
 
 use super::{ConfigFiles, MAIN, ROUTE, main_with, route_to};
 

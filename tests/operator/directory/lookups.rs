@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures_util::future::FutureExt;
 use mqbridge::directory::{Directory, Unavailable, digest};
-use mqbridge::mqqb::wire::{Guid, Sid};
 use mqbridge::security::Trustee;
+use msmq::wire::{Guid, Sid};
 
 use super::{ALICE, DirectoryFolder, ORDERS, WIN01, certificate};
 

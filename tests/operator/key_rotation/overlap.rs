@@ -1,8 +1,8 @@
 //! Which messages a running bridge decrypts before, during and after the overlap of two keys.
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use msmq::wire::{Guid, UserMessage};
 use serde_json::Value;
 
 use crate::harness::key_rotation::{done, key, run, setup, state};

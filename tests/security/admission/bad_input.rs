@@ -3,12 +3,11 @@
 
 use bytes::{Bytes, BytesMut};
 use connector_api::{Body, Value};
-use mqbridge::mqqb::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage};
 use mqbridge::security::{Certificate, Cipher, SignatureForm, SignatureVersion};
+use msmq::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage};
 
 use super::fixture::{GuardedBridge, asking};
-use super::{SID_A, log, numbered, sealed, sealing_key, without_sender};
-use super::{eventually, until};
+use super::{SID_A, eventually, log, numbered, sealed, sealing_key, until, without_sender};
 use crate::harness::vectors::{certificate_der, file, key, message, sign, sign_with, tagged};
 
 /// Returns the source GUID that identifies these tests' lines in the shared log.

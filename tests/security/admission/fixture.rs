@@ -9,8 +9,8 @@ use bytes::Bytes;
 use connector_api::memory::MemoryBroker;
 use connector_api::{Message, Value};
 use mqbridge::bridge::{BridgeParts, BridgeSnapshot, ReloadInput};
-use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, QueueField, UserMessage};
-use mqbridge::net::DialError;
+use msmq::net::DialError;
+use msmq::wire::{AckRequest, FormatName, Guid, QueueField, UserMessage};
 use test_support::machine::FakeQueueManager;
 
 use crate::harness::bridge::{self, RunningBridge};

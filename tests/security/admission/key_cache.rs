@@ -1,7 +1,7 @@
 //! Each encrypted message is one hit or one miss, and is decrypted once while it stays in memory.
 
-use mqbridge::mqqb::wire::Guid;
 use mqbridge::security::{Cipher, KeyCacheStats};
+use msmq::wire::Guid;
 
 use super::fixture::GuardedBridge;
 use super::{log, numbered, sealed, sealing_key};

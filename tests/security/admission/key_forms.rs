@@ -4,8 +4,8 @@ use std::process::Command;
 
 use bytes::Bytes;
 use cbc::cipher::{Array, BlockModeEncrypt, InnerIvInit, KeyInit, StreamCipher};
-use mqbridge::mqqb::wire::{MessageClass, SecurityHeader, UserMessage};
 use mqbridge::security::{Authenticity, ClearBody, EncryptedBody, KeyForm, SignaturePolicy, SignatureVersion};
+use msmq::wire::{MessageClass, SecurityHeader, UserMessage};
 use test_support::hex;
 use test_support::wait::{eventually, until};
 

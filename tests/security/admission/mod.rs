@@ -15,8 +15,8 @@ mod unreadable_signatures;
 use bytes::Bytes;
 use connector_api::{Body, Value};
 use fixture::{GuardedBridge, asking, text};
-use mqbridge::mqqb::wire::{MessageClass, QueueField, SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer};
+use msmq::wire::{MessageClass, QueueField, SecurityHeader, SecurityItem, UserMessage};
 use test_support::wait::{eventually, until};
 
 use crate::harness::flaky_directory::Outage;

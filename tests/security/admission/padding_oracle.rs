@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{Guid, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, SignatureForm, SignatureVersion};
+use msmq::wire::{Guid, SecurityItem, UserMessage};
 
 use super::fixture::GuardedBridge;
 use super::{log, numbered, sealed, sealing_key, without_sender};
@@ -47,10 +47,8 @@ async fn no_body_is_decrypted_for_an_unauthorized_signer() {
     };
     let nameless = |message: &mut UserMessage| {
         *message = without_sender(message.clone());
-        message.security = Some(mqbridge::mqqb::wire::SecurityHeader {
-            flags: mqbridge::mqqb::wire::SecurityHeader::DATA_PRESENT,
-            ..Default::default()
-        });
+        message.security =
+            Some(msmq::wire::SecurityHeader { flags: msmq::wire::SecurityHeader::DATA_PRESENT, ..Default::default() });
         sign_as_somebody_else(message);
     };
     let mut ordinal = 1;

@@ -1,8 +1,8 @@
 //! `from.trust`: which certificates are accepted.
 
 use connector_api::{Message, Value};
-use mqbridge::mqqb::wire::{MessageClass, SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{Certificate, SignatureForm};
+use msmq::wire::{MessageClass, SecurityHeader, SecurityItem, UserMessage};
 
 use super::fixture::{GuardedBridge, asking};
 use super::{numbered, without_sender};
@@ -124,7 +124,7 @@ async fn a_user_s_external_certificate_needs_its_authority_and_the_directory() {
     let setup = GuardedBridge::start("insecure_nacks = true", &trusting(&pki, &["root", "ca-2048"])).await;
     let external = certificate("user-a-2048-external");
     let mut of_user_b = message(b"x");
-    let user_b: mqbridge::mqqb::wire::Sid = "S-1-5-21-1552933431-374529340-4150820168-1105".parse().unwrap();
+    let user_b: msmq::wire::Sid = "S-1-5-21-1552933431-374529340-4150820168-1105".parse().unwrap();
     of_user_b.security = Some(SecurityHeader {
         flags: 1 | SecurityHeader::DATA_PRESENT,
         sender_id: SecurityItem::new(user_b.as_wire().clone()),

@@ -1,8 +1,8 @@
 //! A signature in an undocumented format is not by itself a reason to refuse a message.
 
 use connector_api::{Message, Value};
-use mqbridge::mqqb::wire::{MessageClass, SecurityItem, UserMessage};
 use mqbridge::security::SignatureVersion;
+use msmq::wire::{MessageClass, SecurityItem, UserMessage};
 
 use super::fixture::{GuardedBridge, asking, text};
 use super::{log, numbered};

@@ -1,8 +1,8 @@
 //! Evaluating the send right in a queue's security descriptor.
 
 use mqbridge::directory::published::{BadDescriptor, access_list};
-use mqbridge::mqqb::wire::{Guid, SenderId, Sid};
 use mqbridge::security::{AccessDenied, AccessList, Groups};
+use msmq::wire::{Guid, SenderId, Sid};
 
 const ANNA: &str = "S-1-5-21-1-2-3-1104";
 const SENDERS: &str = "S-1-5-21-1-2-3-513";

@@ -5,7 +5,7 @@ use mqbridge::directory::digest;
 use mqbridge::directory::published::{
     Malformed, add_sign_certificate, read_sign_certificates, write_sign_certificates,
 };
-use mqbridge::mqqb::wire::Guid;
+use msmq::wire::Guid;
 
 use super::{hex_file, key_file};
 

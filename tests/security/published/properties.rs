@@ -7,11 +7,10 @@ use mqbridge::directory::PublicKeys;
 use mqbridge::directory::published::{
     access_list, read_public_keys, read_sign_certificates, write_public_keys, write_sign_certificates,
 };
-use mqbridge::mqqb::wire::{SenderId, Sid};
 use mqbridge::security::{Groups, PublicKey};
+use msmq::wire::{SenderId, Sid};
 use proptest::prelude::*;
-use test_support::corpus;
-use test_support::hex;
+use test_support::{corpus, hex};
 
 use crate::harness::oracles::published;
 

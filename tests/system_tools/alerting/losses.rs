@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::SocketAddr;
 
-use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, TransactionHeader, TxSequenceId};
+use msmq::wire::{DeliveryMode, MessageClass, TransactionHeader, TxSequenceId};
 use testkit::SharedBroker;
 
 use super::{Mailbox, PrivateJournal, Scene, start_rsyslog};

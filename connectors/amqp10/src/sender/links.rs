@@ -9,9 +9,8 @@ use fe2o3_amqp::types::performatives::Detach;
 use super::{Sender, log_idle};
 use crate::dialect::Addresses;
 use crate::error::{BrokerError, NOT_FOUND};
-use crate::link;
-use crate::reported;
 use crate::target::{self, TargetLink};
+use crate::{link, reported};
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum LinkPhase {

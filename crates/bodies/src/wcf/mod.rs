@@ -8,13 +8,13 @@ pub(crate) mod writer;
 
 use std::borrow::Cow;
 
+use dictionary::Dictionary;
+pub(crate) use frame::is_frame;
+use frame::{Encoding, Frame};
+
 use crate::cursor::Cursor;
 use crate::decode_error::{BodyDecodeError, excessive, malformed};
 use crate::{JsonShape, OutputFormat, ReadOptions, limits, xml};
-use dictionary::Dictionary;
-use frame::{Encoding, Frame};
-
-pub(crate) use frame::is_frame;
 
 /// The maximum length of a SOAP action. It becomes a header, and all headers must fit into one AMQP frame.
 const ACTION_LENGTH: usize = 1024;

@@ -11,14 +11,14 @@ pub(crate) mod soap;
 mod stable;
 pub(crate) mod write;
 
-use crate::decode_error::BodyDecodeError;
-use crate::{JsonShape, OutputFormat, ReadOptions, limits};
-
 pub(crate) use document::Document;
 pub(crate) use encoding::{declared_as_utf8, decode, is_xml};
 pub(crate) use names::ARRAYS;
 pub(crate) use stable::CopyBudget;
 pub(crate) use write::{is_name, push_attribute, push_text};
+
+use crate::decode_error::BodyDecodeError;
+use crate::{JsonShape, OutputFormat, ReadOptions, limits};
 
 /// The result of converting an XML body.
 pub(crate) enum ConvertedXml {

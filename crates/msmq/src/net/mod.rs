@@ -62,6 +62,3 @@ pub use sessions::{SessionLimits, SessionReport, SessionRole, Sessions};
 pub use stop::{Stop, StopSwitch};
 #[doc(hidden)]
 pub use turned_away::TurnedAway;
-
-#[doc(hidden)]
-pub use crate::compat::net::*;

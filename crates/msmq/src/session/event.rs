@@ -1,8 +1,7 @@
 use bytes::Bytes;
 
-use crate::wire::{Frame, Guid, UserMessage};
-
 use super::CloseCause;
+use crate::wire::{Frame, Guid, UserMessage};
 
 /// An event that a session reports to its driver.
 #[derive(Debug)]

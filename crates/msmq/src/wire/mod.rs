@@ -47,6 +47,3 @@ pub use sid::{NotASid, Sid};
 pub use undecodable::UndecodableMessage;
 pub use user_message::{DeliveryMode, PiggyBackedSession, UserMessage, append_session_header};
 pub use wide::WideText;
-
-#[doc(hidden)]
-pub use crate::compat::wire::*;

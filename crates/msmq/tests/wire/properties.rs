@@ -10,10 +10,9 @@ use msmq::wire::{
 };
 use proptest::prelude::*;
 use serde_json::Value;
-use test_support::hex;
 use test_support::length_fields::length_fields;
 use test_support::oracles::wire;
-use test_support::strategies;
+use test_support::{hex, strategies};
 
 fn encoded(packet: &Packet) -> Bytes {
     let mut bytes = BytesMut::new();

@@ -11,11 +11,11 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderName, StatusCode};
 use axum::routing::get;
+use snapshot::MetricsSnapshot;
+use text::PrometheusWriter;
 
 use crate::admin::read_gate::BlockingReadGate;
 use crate::bridge::BridgeView;
-use snapshot::MetricsSnapshot;
-use text::PrometheusWriter;
 
 /// The shared state of `/metrics`: the bridge, and a gate that runs one scrape at a time, since each reads the store.
 #[derive(Clone)]

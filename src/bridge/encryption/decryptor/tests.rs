@@ -3,9 +3,9 @@ use std::num::NonZeroUsize;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use msmq::wire::{Guid, MessageId, QueueField, UserMessage};
 
 use super::*;
-use crate::mqqb::wire::{Guid, MessageId, QueueField, UserMessage};
 use crate::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 
 fn limits(machines: usize, keys_per_machine: usize) -> CacheLimits {

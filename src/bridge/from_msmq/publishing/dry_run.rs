@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use connector_api::Message;
+use msmq::net::Clock;
 
 use super::late_admission::LateAdmission;
 use super::preparation::{PrepareError, PublishPreparer};
@@ -11,7 +12,6 @@ use super::reading::DecodedMessage;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::tracking::requests::Requests;
-use crate::net::Clock;
 use crate::store::{Position, StoredMessage};
 
 pub(crate) struct DryRun {

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use connector_api::{Connector, Outlet, OutletOptions, Status};
 use futures_util::future::{BoxFuture, OptionFuture};
+use msmq::net::Stop;
+use msmq::wire::MessageId;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::Sleep;
 
@@ -26,8 +28,6 @@ use crate::bridge::services::route_state::RouteState;
 use crate::bridge::tracking::queues::removals::Removals;
 use crate::bridge::tracking::requests::Requests;
 use crate::config::{Expiry, FailureDestination, UnroutablePolicy};
-use crate::mqqb::wire::MessageId;
-use crate::net::Stop;
 
 /// Forwards one route: reads its queue in order, publishes, and removes what the broker confirms.
 pub(crate) struct Forwarder {

@@ -2,13 +2,13 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use connector_api::{BurstSettlement, DeliveryError};
+use msmq::Moment;
+use msmq::wire::{MessageClass, MessageId};
 
 use super::bursts::Bursts;
 use super::refusal_exchange::{DivertedMessage, RefusalExchanges};
 use super::set_aside::UndeliverableMessage;
 use crate::bridge::services::stored_packet::SessionMessage;
-use crate::mqqb::Moment;
-use crate::mqqb::wire::{MessageClass, MessageId};
 use crate::store::Position;
 
 /// Published messages that await the broker's confirm, in queue order.

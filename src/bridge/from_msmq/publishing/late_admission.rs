@@ -1,6 +1,8 @@
 //! Admits the messages that are checked only when they are published. Pulled ones are stored unchecked, so that a refused
 //! one keeps its place in the order and its bytes.
 
+use msmq::wire::{MessageId, UserMessage};
+
 use crate::bridge::encryption::decryptor::DecryptionRequester;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::rejection::{RefusalCode, Rejection};
@@ -9,7 +11,6 @@ use crate::bridge::security_checks::diagnosis::{RefusalDiagnosis, shortened};
 use crate::bridge::security_checks::{NotAdmitted, Occasion, SecurityChecker, SessionLiveness};
 use crate::bridge::services::stored_packet::PulledMessage;
 use crate::bridge::translate::sender_id;
-use crate::mqqb::wire::{MessageId, UserMessage};
 use crate::telemetry::Counters;
 use crate::telemetry::refusal_causes::Fate;
 

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use msmq::net::{Clock, Stop};
 
 use crate::bridge::routes::pace::ConfirmPace;
 use crate::bridge::routes::{RouteEntry, RouteTable};
 use crate::bridge::services::live::Reloadable;
 use crate::config::Acknowledge;
-use crate::net::{Clock, Stop};
 use crate::store::{HeadState, QueueId, Store, StoreError};
 
 /// Interval for checking the in-memory queue heads while they hold messages.

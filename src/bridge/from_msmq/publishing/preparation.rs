@@ -9,6 +9,9 @@ mod tests;
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind, Message, Value};
+use msmq::Moment;
+use msmq::net::Clock;
+use msmq::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserMessage};
 
 use super::in_flight::PublishTicket;
 use super::late_admission::{LateAdmission, LateRefusal, NotForwarded};
@@ -28,9 +31,6 @@ use crate::bridge::translate::{
     address_reply, forwarded, mark_decrypted,
 };
 use crate::config::{BodyPolicy, Brokers, ExtensionPolicy, FailureDestination};
-use crate::mqqb::Moment;
-use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserMessage};
-use crate::net::Clock;
 use crate::security::{Authenticity, CipherPolicy, ClearBody, EncryptedBody};
 use crate::store::StoredMessage;
 use crate::telemetry::refusal_causes::OTHER_KEY_REMEDY;

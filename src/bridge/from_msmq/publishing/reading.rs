@@ -4,13 +4,14 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
+use msmq::net::Clock;
+use msmq::wire::{Guid, UserMessage};
+
 use super::machine::{QueuedMessage, READ_BYTES, SurveyedMessage};
 use super::preparation::queue_time;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::stored_packet::{StoredPacket, UnreadableFrame};
 use crate::bridge::translate::{routing_key_of, time_left};
-use crate::mqqb::wire::{Guid, UserMessage};
-use crate::net::Clock;
 use crate::store::{Position, Reader, Store, StoreError, StoredMessage};
 
 /// Number of messages read at once when looking for expiry deadlines or routing keys.

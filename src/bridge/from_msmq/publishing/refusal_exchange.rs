@@ -14,11 +14,11 @@ use connector_api::{
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
+use msmq::Moment;
+use msmq::net::Clock;
 
 use super::set_aside::UndeliverableMessage;
 use crate::bridge::services::pulled::PulledPacket;
-use crate::mqqb::Moment;
-use crate::net::Clock;
 
 const CONTENT_TYPE: &str = "application/vnd.msmq.packet";
 /// The stored form of a pulled message: its origin, then the packet as Windows returned it.

@@ -3,6 +3,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use connector_api::{DeliveryError, Fault, FaultKind};
+use msmq::wire::{Guid, MessageClass, MessageId};
 use tracing::field::DisplayValue;
 
 use super::late_admission::LateRefusal;
@@ -16,7 +17,6 @@ use crate::bridge::services::stored_packet::{SessionMessage, StoredPacket};
 use crate::bridge::tracking::acks::Acknowledger;
 use crate::bridge::tracking::queues::dead_letters::DeadLetters;
 use crate::config::Acknowledge;
-use crate::mqqb::wire::{Guid, MessageClass, MessageId};
 use crate::store::{IfFull, NewMessage, Position, QueueId, Reason, SetAside, StoreError, Transfer, TransferItem};
 
 /// Moves a route's undeliverable messages to a sub-queue or the dead-letter queue.

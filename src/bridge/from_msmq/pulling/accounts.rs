@@ -15,10 +15,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use connector_api::Fault;
+use msmq::Moment;
+use msmq::net::Clock;
 
 use self::login_queue::{LoginQueue, Turn};
-use crate::mqqb::Moment;
-use crate::net::Clock;
 
 /// The waits after consecutive refusals. They grow because Windows resets its count only after a time without failures,
 /// which is often 30 minutes.

@@ -6,21 +6,20 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
-
-use crate::config::files::{MAX_FILE_SIZE, read_any};
-use crate::features::kerberos;
-use crate::mqqb::remote::{Access, Ntlm, SecurityContext, SecurityError};
-use crate::net::{Anonymous, Clock, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
 use futures_util::future::BoxFuture;
+use msmq::net::{Anonymous, Clock, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
+use msmq::remote::{Access, Ntlm, SecurityContext, SecurityError};
+use msmq::wire::{Guid, QueuePath, QueueSuffix};
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use super::accounts::{Accounts, Credential, LoginOutcome, LoginPermit, Refusal};
 use crate::config::Password;
+use crate::config::files::{MAX_FILE_SIZE, read_any};
 use crate::config::machines::{MAPPER_PORT, MachineConfig, MachineLogin, PullSource};
 use crate::config::queue_name::is_journal;
-use crate::mqqb::wire::{Guid, QueuePath, QueueSuffix};
+use crate::features::kerberos;
 use crate::telemetry::text::span;
 
 /// The computer name that Windows logs for the bridge's NTLM logins.

@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use msmq::net::Clock;
+use msmq::wire::{Guid, MessageId, UserHeader};
 use tokio::sync::mpsc;
 
 use super::machine::Ticket;
@@ -10,8 +12,6 @@ use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::Services;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored::read_user_flags;
-use crate::mqqb::wire::{Guid, MessageId, UserHeader};
-use crate::net::Clock;
 use crate::store::{Enqueued, NewMessage, Offer, OfferCallback, Position, StoreError, Stream};
 use crate::telemetry::Kind;
 
@@ -180,10 +180,10 @@ impl Drop for PulledMessage {
 mod tests {
     use std::collections::BTreeSet;
 
-    use crate::harness::orders_route::{message, transactional};
+    use msmq::wire::{DeliveryMode, QueueField, UserMessage};
 
     use super::*;
-    use crate::mqqb::wire::{DeliveryMode, QueueField, UserMessage};
+    use crate::harness::orders_route::{message, transactional};
 
     fn key(queue: u8, lookup_id: u64, arrived: u32, sender: u8, ordinal: u32) -> MessageId {
         let id = MessageId { source: Guid::from_random([sender; 16]), ordinal };

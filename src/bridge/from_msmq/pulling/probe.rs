@@ -5,15 +5,15 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::mqqb::remote::{RemoteMessage, SecurityError};
-use crate::net::{Clock, QueueBrowser, RemoteError, RemoteErrorKind, RemoteLogin, RemoteTrace};
+use msmq::net::{Clock, QueueBrowser, RemoteError, RemoteErrorKind, RemoteLogin, RemoteTrace};
+use msmq::remote::{RemoteMessage, SecurityError};
+use msmq::wire::Guid;
 use tokio::sync::{Notify, OwnedMutexGuard};
 
 use super::accounts::account_name;
 use super::login::{ContextResult, UnguardedLogin, explain, remote_machine};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::config::machines::{MachineConfig, MachineLogin, PullSource};
-use crate::mqqb::wire::Guid;
 use crate::telemetry::text::span;
 
 /// Somebody waits for the result, so a longer `call_timeout` does not apply.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::mqqb::Moment;
+use msmq::Moment;
 
 /// Windows begins to probe a silent connection after 12 minutes (MS-RPCE notes 110 and 117).
 const DEAD_HANDLE_LIFETIME: Duration = Duration::from_mins(13);

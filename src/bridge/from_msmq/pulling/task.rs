@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::mqqb::remote::{EndReceive, QueuedPacket};
-use crate::net::{RemoteError, RemoteErrorKind, RemoteQueue, Stop};
 use connector_api::{Fault, FaultKind, Status};
 use futures_util::future::OptionFuture;
+use msmq::Moment;
+use msmq::net::{RemoteError, RemoteErrorKind, RemoteQueue, Stop};
+use msmq::remote::{EndReceive, QueuedPacket};
+use msmq::wire::Malformed;
 use tokio::sync::{mpsc, watch};
 
 use super::login::{OpenError, QueueOpener, explain};
@@ -20,8 +22,6 @@ use crate::bridge::services::peers::moves::HostWatch;
 use crate::bridge::services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
 use crate::config::Acknowledge;
 use crate::config::machines::PullSource;
-use crate::mqqb::Moment;
-use crate::mqqb::wire::Malformed;
 use crate::store::Depth;
 use crate::telemetry::pull::PullState;
 

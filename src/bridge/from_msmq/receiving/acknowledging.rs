@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use msmq::net::{Peer, SettlementHandle};
+use msmq::sequence::{IncomingSequence, OrderCheck};
+use msmq::wire::{DeliveryMode, Guid, UserMessage};
+
 use super::log_events::MessageLogFields;
 use super::refusal_report::{Keeping, RefusalReport};
 use crate::bridge::encryption::decrypted::DecryptedBodyGuard;
@@ -10,9 +14,6 @@ use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::services::Services;
 use crate::bridge::tracking::acks::delayed_acks::DelayedAckSlot;
 use crate::bridge::tracking::acks::order_acks::OrderAcks;
-use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
-use crate::mqqb::wire::{DeliveryMode, Guid, UserMessage};
-use crate::net::{Peer, SettlementHandle};
 use crate::security::ClearBody;
 use crate::store::{Enqueued, InSequence, LetterOutcome, OfferCallback, Position, StoreError, Stream};
 use crate::telemetry::Kind;

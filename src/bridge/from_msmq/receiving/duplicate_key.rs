@@ -1,6 +1,6 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::mqqb::wire::{Guid, MessageId, SecurityHeader, SenderId, UserMessage};
+use msmq::wire::{Guid, MessageId, SecurityHeader, SenderId, UserMessage};
 
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 
@@ -56,8 +56,9 @@ mod tests {
 
     use std::collections::BTreeSet;
 
+    use msmq::wire::{QueueField, SecurityItem, Sid};
+
     use super::*;
-    use crate::mqqb::wire::{QueueField, SecurityItem, Sid};
 
     #[test]
     fn the_duplicate_key_covers_source_queue_and_verified_sender() {

@@ -3,6 +3,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::future::BoxFuture;
+use msmq::net::{MessageHandler, Peer, ReceivedMessage, SessionHandler, SettlementHandle};
+use msmq::wire::{AckRequest, Guid, MessageClass, MessageId, UserMessage};
 
 use super::SESSION_WINDOW;
 use super::acknowledging::{OfferDetails, OfferedMessage, PendingAck};
@@ -23,8 +25,6 @@ use crate::bridge::tracking::acks::trace_report::report_queue;
 use crate::bridge::tracking::queues::dead_letters::DeadLetters;
 use crate::bridge::tracking::queues::refused::RefusedQueue;
 use crate::config::{Acknowledge, OnQuota};
-use crate::mqqb::wire::{AckRequest, Guid, MessageClass, MessageId, UserMessage};
-use crate::net::{MessageHandler, Peer, ReceivedMessage, SessionHandler, SettlementHandle};
 use crate::store::{InSequence, NewMessage, Offer, OverflowAction, SetAside, Stream, WritePolicy};
 use crate::telemetry::warnings::NO_COPY;
 

@@ -1,8 +1,9 @@
 //! Log events for incoming MSMQ messages.
 
-use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
-use crate::mqqb::wire::{MessageId, SenderId, UserMessage};
-use crate::net::Peer;
+use msmq::net::Peer;
+use msmq::sequence::{IncomingSequence, OrderCheck};
+use msmq::wire::{MessageId, SenderId, UserMessage};
+
 use crate::store::InSequence;
 use crate::telemetry::{Counters, GAP, STALE};
 

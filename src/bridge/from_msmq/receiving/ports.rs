@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use msmq::net::{
+    Clock, LinkSettings, ListenError, Listener, PingResponder, SessionHandler, Sessions, Stop, StopSwitch,
+};
 use tokio::task::JoinSet;
 
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::services::live::Reloadable;
 use crate::config::QueueManagerConfig;
-use crate::net::{
-    Clock, LinkSettings, ListenError, Listener, PingResponder, SessionHandler, Sessions, Stop, StopSwitch,
-};
 
 /// How often broker connections are checked, and a port that is in use is retried.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);

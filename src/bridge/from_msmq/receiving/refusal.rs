@@ -3,6 +3,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use msmq::net::{ReceivedMessage, SettlementHandle};
+use msmq::sequence::OrderCheck;
+use msmq::wire::{FormatName, Guid, MessageId, UserMessage};
+
 use super::ingress::{CheckedMessage, Ingress};
 use super::log_events::MessageLogFields;
 use super::refusal_report::{Keeping, RefusalReport};
@@ -11,9 +15,6 @@ use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::security_checks::diagnosis::{RefusalDiagnosis, shortened};
 use crate::bridge::services::peers::order_queue::order_queue;
 use crate::bridge::services::queue_names::{DEAD_LETTERS, REFUSED};
-use crate::mqqb::sequence::OrderCheck;
-use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
-use crate::net::{ReceivedMessage, SettlementHandle};
 use crate::store::{
     Enqueued, InSequence, Letter, LetterOutcome, NewMessage, OverflowAction, Refusal, RefusalKind, SetAside,
     StoreError, Stream,

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use msmq::net::Peer;
+use msmq::wire::UserMessage;
+
 use super::log_events::MessageLogFields;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
@@ -10,8 +13,6 @@ use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::queue_names::DEAD_LETTERS;
 use crate::bridge::services::{Services, tap};
-use crate::mqqb::wire::UserMessage;
-use crate::net::Peer;
 use crate::store::{LetterOutcome, StoreError};
 use crate::telemetry::refusal_causes::Fate;
 

@@ -3,6 +3,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
 use futures_util::FutureExt;
+use msmq::net::{MessageHandler, Peer, ReceivedMessage, SettlementHandle};
+use msmq::wire::{UndecodableMessage, UserKind, UserMessage};
 use tokio::sync::{mpsc, watch};
 
 use super::SESSION_WINDOW;
@@ -17,8 +19,6 @@ use crate::bridge::security_checks::{NotAdmitted, SecurityCheckResult, SecurityC
 use crate::bridge::tracking::acks::order_acks::DestinationKeys;
 use crate::bridge::tracking::acks::received::AckBatch;
 use crate::bridge::tracking::queues::outgoing::inbox::Answer;
-use crate::mqqb::wire::{UndecodableMessage, UserKind, UserMessage};
-use crate::net::{MessageHandler, Peer, ReceivedMessage, SettlementHandle};
 use crate::store::Stream;
 use crate::telemetry::SessionSkew;
 

@@ -6,6 +6,9 @@ use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use lru::LruCache;
+use msmq::net::{Peer, SettlementHandle};
+use msmq::sequence::OrderCheck;
+use msmq::wire::{BaseHeader, Guid, MessageClass, MessageId, UndecodableMessage, UserMessage};
 use sha2::{Digest, Sha256};
 use tracing::field::DisplayValue;
 
@@ -15,9 +18,6 @@ use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::queue_names::UNREADABLE;
 use crate::bridge::tracking::acks::order_acks::{DestinationKeys, in_sequence};
-use crate::mqqb::sequence::OrderCheck;
-use crate::mqqb::wire::{BaseHeader, Guid, MessageClass, MessageId, UndecodableMessage, UserMessage};
-use crate::net::{Peer, SettlementHandle};
 use crate::store::{Enqueued, InSequence, NewMessage, Refusal, SetAside, StoreError, Stream};
 
 /// How many times a packet must arrive before it is stored. A packet damaged in transit is resent intact.
@@ -236,14 +236,14 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use bytes::Bytes;
-
-    use super::*;
-    use crate::mqqb::Moment;
-    use crate::mqqb::session::{Session, SessionSettings};
-    use crate::mqqb::wire::{
+    use msmq::Moment;
+    use msmq::session::{Session, SessionSettings};
+    use msmq::wire::{
         ConnectionParameters, DeliveryMode, EstablishConnection, Frame, QueueField, SessionHeader, TransactionHeader,
         TxSequenceId, append_session_header,
     };
+
+    use super::*;
 
     fn transactional(number: u32, previous: u32, began: u32) -> UserMessage {
         let id = MessageId { source: Guid::from_wire([7; 16]), ordinal: number };

@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
+use msmq::wire::MessageId;
 use serde::{Serialize, Serializer};
 
-use crate::mqqb::wire::MessageId;
 use crate::telemetry::text::without_numbers;
 
 /// How many different texts a breakdown tells apart.

@@ -1,6 +1,7 @@
 //! The text of `route explain`: describes a route's admission rules, failure handling and AMQP mapping.
 
 use connector_api::{GROUP_ID, Headers, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
+use msmq::wire::FormatName;
 
 use super::{ExampleOutcome, ExplainedProperty, ExplanationRow, RouteDescription};
 use crate::bridge::from_msmq::publishing::reply_attempts::MAX_ATTEMPTS;
@@ -11,7 +12,6 @@ use crate::config::{
     FailureDestination, OnQuota, Placeholder, Privacy, Protection, Reseal, ResealForm, ReturnRoute, Route,
     RoutingKeyTemplate, SecurityMode, Senders, TargetForm, UnroutablePolicy,
 };
-use crate::mqqb::wire::FormatName;
 use crate::security::{AccessDenied, BadSignature, Cipher, DecryptError, HashAlgorithm};
 
 pub(super) fn line(what: &str, is: impl Into<String>) -> ExplanationRow {

@@ -18,6 +18,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use msmq::net::Clock;
+use msmq::wire::{
+    BaseHeader, DeliveryMode, FormatName, Frame, Guid, MessageId, Packet, QueueField, SecurityHeader, Sid,
+    TransactionHeader, TxSequenceId, UserMessage, WideText,
+};
 use serde::Serialize;
 
 pub(crate) use self::breakdown::{Breakdown, Extremes};
@@ -47,11 +52,6 @@ use crate::bridge::translate::{
 };
 use crate::config::{Accepts, Config, Destination, Options, ReturnRoute, Settings, TargetForm, check_sendable};
 use crate::directory::{Directory, PathName, Unavailable};
-use crate::mqqb::wire::{
-    BaseHeader, DeliveryMode, FormatName, Frame, Guid, MessageId, Packet, QueueField, SecurityHeader, Sid,
-    TransactionHeader, TxSequenceId, UserMessage, WideText,
-};
-use crate::net::Clock;
 use crate::security::{ClearBody, Keyring, SendKeyCache};
 use crate::store::{Requester, Store, StoreError, StoreOptions};
 

@@ -1,12 +1,13 @@
 //! Explains a route that is given by its name.
 
+use msmq::wire::{DirectName, FormatName, Protocol};
+
 use super::{
     Example, ExampleEncryption, ExplainError, Explainer, FOLLOWS_REPLY_TO, IS_FIXED, NameExplanation,
     RemoteDestination, Verdict,
 };
 use crate::config::problem::{Quoted, suggestion};
 use crate::config::{Destination, ReturnRoute};
-use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
 impl Explainer {
     /// Explains a bare word. It means `queue`, the public queue of that name, if the bridge has it, and else a route.

@@ -1,6 +1,7 @@
 //! A signed or encrypted example message. The explainer has no keys, so the message has only the fields of such a one.
 
 use bytes::Bytes;
+use msmq::wire::{SecurityHeader, SecurityItem, SenderId, UserMessage};
 
 use super::{ExampleOutcome, Explainer};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
@@ -8,7 +9,6 @@ use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::bridge::security_checks::{NotAdmitted, SecurityChecker};
 use crate::directory::{UserDetail, UserQuery};
-use crate::mqqb::wire::{SecurityHeader, SecurityItem, SenderId, UserMessage};
 use crate::security::{Cipher, DecryptError, HashAlgorithm, Provider, WrongOwner};
 
 /// The cipher and the hash algorithm that Windows chooses.

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use msmq::wire::{DirectName, FormatName, UserMessage};
+
 use super::descriptions::{self, line};
 use super::{
     Example, ExampleEncryption, ExampleOutcome, ExplainError, Explainer, ExplanationRow, NameExplanation, Verdict,
@@ -13,7 +15,6 @@ use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::config::machines::{PULL_PREFIX, PullSource};
 use crate::config::{Acknowledge, Authenticate, Expiry};
-use crate::mqqb::wire::{DirectName, FormatName, UserMessage};
 
 impl Explainer {
     /// Returns `None` if no route pulls from this queue. Operators may also use the name that `queue list` shows.

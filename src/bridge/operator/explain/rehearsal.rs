@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use connector_api::{Message, Value};
+use msmq::remote::QueuedPacket;
+use msmq::wire::Malformed;
 use serde::Serialize;
 
 use super::Explainer;
@@ -15,8 +17,6 @@ use crate::bridge::services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
 use crate::bridge::tracking::requests::Requests;
 use crate::bridge::translate::BODY_UNREAD;
 use crate::bridge::translate::frameworks::UNPARSED;
-use crate::mqqb::remote::QueuedPacket;
-use crate::mqqb::wire::Malformed;
 
 /// How many forwarded messages are kept as examples.
 const EXAMPLES: usize = 3;

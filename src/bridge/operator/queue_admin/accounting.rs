@@ -1,12 +1,13 @@
 //! Enters what an operator did to messages into the balances of their routes.
 
+use msmq::wire::MessageClass;
+
 use super::QueueAdmin;
 use super::naming::{QueueKind, ResolvedQueue};
 use super::origin::RouteRecord;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
-use crate::mqqb::wire::MessageClass;
 use crate::store::{QueueId, RoutedMessage, SetAside};
 
 impl QueueAdmin {

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use msmq::wire::{MessageClass, MessageId, UserMessage};
 use serde::{Deserialize, Serialize};
 
 use super::naming::{QueueKind, ResolvedQueue};
@@ -12,7 +13,6 @@ use super::selection::{Purpose, Selection};
 use super::{QueueAdmin, QueueError, Selector, decode};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
-use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
 use crate::store::{Enqueued, NewMessage, Position, RoutedMessage, SetAside, StoredMessage, Stream};
 
 /// An exported message, with all the metadata that the store has for it.

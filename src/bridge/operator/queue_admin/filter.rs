@@ -4,10 +4,11 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use msmq::wire::{Guid, MessageClass, MessageId, UserMessage};
+
 use super::naming::ResolvedQueue;
 use super::{identity, message_id};
 use crate::config::parse_time;
-use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
 use crate::store::StoredMessage;
 
 /// A `--where FIELD=VALUE` condition on a message. Text comparisons ignore case.

@@ -26,7 +26,27 @@ mod summary;
 use std::sync::Arc;
 use std::time::Duration;
 
+use msmq::net::Stop;
+use msmq::wire::{Frame, MessageClass, MessageId, UserMessage};
+
+pub(crate) use self::export_import::RoutedRecord;
+pub use self::export_import::{Export, Import, ImportCounts, Record, RecordReason};
+pub(crate) use self::filter::Filter;
+pub use self::filter::{BadCondition, Condition};
+pub use self::moving::{Move, MoveRequest};
+pub(super) use self::naming::QueueKind;
 use self::naming::{CALLED, ResolvedQueue};
+pub(crate) use self::peek::PeekDetail;
+pub use self::peek::{Peek, PeekRow};
+pub(crate) use self::peeked::PeekedMessage;
+pub(crate) use self::preview::preview;
+pub use self::preview::{BodyForm, BodyPreview};
+pub use self::purging::Purge;
+pub(crate) use self::readable::ReadableBody;
+pub use self::replay::{Replay, ReplayCounts, ReplayRequest};
+pub(crate) use self::selection::{Selector, UNKNOWN_ROUTE};
+pub use self::set_aside::{Disclosure, SetAsideMessage, SetAsideQueue};
+pub(crate) use self::summary::{FailureGroup, Summary};
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::security_checks::SecurityChecker;
@@ -41,29 +61,8 @@ use crate::bridge::to_msmq::preparing::PreparerParts;
 use crate::bridge::tracking::acks::Acknowledger;
 use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::queues::outgoing::OutgoingQueues;
-use crate::mqqb::wire::{Frame, MessageClass, MessageId, UserMessage};
-use crate::net::Stop;
 use crate::store::{NewMessage, Store, StoreError, StoredMessage};
 use crate::telemetry::text::shell_quoted;
-
-pub(crate) use self::export_import::RoutedRecord;
-pub use self::export_import::{Export, Import, ImportCounts, Record, RecordReason};
-pub(crate) use self::filter::Filter;
-pub use self::filter::{BadCondition, Condition};
-pub use self::moving::{Move, MoveRequest};
-pub(crate) use self::peek::PeekDetail;
-pub use self::peek::{Peek, PeekRow};
-pub(crate) use self::peeked::PeekedMessage;
-pub(crate) use self::preview::preview;
-pub use self::preview::{BodyForm, BodyPreview};
-pub use self::purging::Purge;
-pub(crate) use self::readable::ReadableBody;
-pub use self::replay::{Replay, ReplayCounts, ReplayRequest};
-pub(crate) use self::selection::{Selector, UNKNOWN_ROUTE};
-pub use self::set_aside::{Disclosure, SetAsideMessage, SetAsideQueue};
-pub(crate) use self::summary::{FailureGroup, Summary};
-
-pub(super) use self::naming::QueueKind;
 
 /// A handle for inspecting and changing the queues in the store. Cheap to clone.
 #[derive(Clone)]

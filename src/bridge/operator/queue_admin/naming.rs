@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use msmq::wire::{DirectName, FormatName, FormatNameError, Protocol, QueuePath};
 
 use super::{QueueAdmin, QueueError};
 use crate::bridge::routes::RouteEntry;
@@ -16,7 +17,6 @@ use crate::bridge::tracking::queues::outgoing::QueuePurpose;
 use crate::config::check_sub_queue;
 use crate::config::machines::PULL_PREFIX;
 use crate::config::queue_name::check_destination;
-use crate::mqqb::wire::{DirectName, FormatName, FormatNameError, Protocol, QueuePath};
 use crate::store::QueueId;
 
 /// The system queues that MSMQ does not have. They are created on first use.

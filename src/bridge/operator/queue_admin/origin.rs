@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
+use msmq::wire::FormatName;
+
 use super::naming::{CALLED, QueueKind, ResolvedQueue, outgoing_destination};
 use super::{QueueAdmin, QueueError};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::queue_names::{PREFIX, REFUSED, ROUTE_PREFIX, UNREADABLE, UNSENDABLE};
 use crate::config::Destination;
 use crate::config::queue_name::is_same_name;
-use crate::mqqb::wire::FormatName;
 use crate::store::{SetAside, StoredMessage};
 
 /// What the store has recorded about the route of a message.

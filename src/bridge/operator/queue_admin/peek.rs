@@ -2,6 +2,7 @@
 
 use base64ct::{Base64, Encoding};
 use bytes::Bytes;
+use msmq::wire::MessageClass;
 use serde::{Deserialize, Serialize};
 
 use super::filter::stored_id;
@@ -14,7 +15,6 @@ use super::{
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::services::discard::MessageIdentity;
 use crate::bridge::services::kept_delivery::KeptDelivery;
-use crate::mqqb::wire::MessageClass;
 use crate::store::{RoutedMessage, StoredMessage};
 
 /// One message in a queue: a `queue peek --json` row.

@@ -8,6 +8,8 @@ mod sending;
 
 use std::time::Duration;
 
+use msmq::wire::{BaseHeader, UserMessage};
+
 use super::move_refusal::MoveRefusal;
 use super::naming::{QueueKind, ResolvedQueue, destination};
 use super::{Condition, Filter, QueueAdmin, Selector};
@@ -24,7 +26,6 @@ use crate::bridge::services::stored_packet::StoredPacket;
 use crate::bridge::to_msmq::sending::transmitter::IN_DOUBT;
 use crate::bridge::translate::{QueueTime, time_left};
 use crate::config::{Privacy, SecurityMode};
-use crate::mqqb::wire::{BaseHeader, UserMessage};
 use crate::protected_packet::ProtectedPacket;
 use crate::store::{Requeue, StoredMessage};
 

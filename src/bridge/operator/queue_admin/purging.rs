@@ -1,11 +1,12 @@
 //! Removes messages for `queue purge`.
 
+use msmq::wire::MessageClass;
+
 use super::naming::QueueKind;
 use super::selection::{Purpose, Selection};
 use super::{Condition, Filter, OperationCounts, QueueAdmin, QueueError, Selector, decode};
 use crate::bridge::services::queue_names::TRANSACTIONAL_DEAD_LETTERS;
 use crate::bridge::tracking::deliveries::tracker::SendOutcome;
-use crate::mqqb::wire::MessageClass;
 
 /// A purge in progress. Dropping it ends the purge; messages already removed are not restored.
 pub struct Purge {

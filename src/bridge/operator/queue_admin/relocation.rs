@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use msmq::wire::MessageClass;
+
 use super::move_refusal::MoveRefusal;
 use super::naming::{QueueKind, ResolvedQueue};
 use super::origin::RouteRecord;
@@ -13,7 +15,6 @@ use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::security_checks::diagnosis::shortened;
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::bridge::tracking::deliveries::tracker::SendOutcome;
-use crate::mqqb::wire::MessageClass;
 use crate::store::{
     Change, IfFull, NewMessage, Reason, Requeue, RoutedMessage, SetAside, StoreError, StoredMessage, Transfer,
     TransferItem,

@@ -2,12 +2,13 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use msmq::wire::FormatName;
+
 use super::naming::{QueueKind, ResolvedQueue};
 use super::origin::RouteRecord;
 use super::{Condition, Filter, QueueAdmin, QueueError, STEP, decode_beginning};
 use crate::bridge::services::queue_names::{FAILED, REFUSED, UNSENDABLE, system_queue};
 use crate::bridge::services::reader_lock::OperatorLockGuard;
-use crate::mqqb::wire::FormatName;
 use crate::store::{Reader, RoutedMessage, StoreError, StoredMessage};
 use crate::telemetry::text::shell_quoted;
 

@@ -1,5 +1,6 @@
 //! Lists the most recent set-aside messages and dead letters, for the status page.
 
+use msmq::wire::{MessageClass, UserMessage};
 use serde::{Deserialize, Serialize};
 
 use super::naming::QueueKind;
@@ -10,7 +11,6 @@ use crate::bridge::routes::redaction::addresses_by_content;
 use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::queue_names::REFUSED;
-use crate::mqqb::wire::{MessageClass, UserMessage};
 use crate::store::{SetAside, StoredMessage};
 
 /// The most messages listed per queue.
@@ -215,9 +215,9 @@ fn reason(
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use msmq::wire::{Guid, MessageId, QueueField, SecurityHeader, WideText};
 
     use super::*;
-    use crate::mqqb::wire::{Guid, MessageId, QueueField, SecurityHeader, WideText};
     use crate::store::Position;
 
     fn stored(message: &UserMessage) -> StoredMessage {

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use connector_api::{Fault, FaultKind, Secret};
 use connector_management::{Client, Login, Queue, Topology};
+use msmq::net::Clock;
 
 pub(crate) use self::findings::Finding;
 use self::findings::Findings;
 use crate::config::promise::{BrokerFacts, Promise};
 use crate::config::reply_to::queue_name;
 use crate::config::{ManagementConfig, ReturnOptions, ReturnRoute, Route, RouteOptions};
-use crate::net::Clock;
 
 /// Generous, because a broker with tens of thousands of queues takes seconds to list them.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
 use futures_util::future::join_all;
+use msmq::net::{Clock, Stop};
 
 use super::BridgeView;
 use crate::bridge::operator::review::{self, Finding, Review};
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::order_gate::OrderGate;
 use crate::config::ManagementConfig;
-use crate::net::{Clock, Stop};
 
 const INTERVAL: Duration = Duration::from_mins(1);
 /// The second reading follows sooner, because the first comes before the routes have connected and declared.

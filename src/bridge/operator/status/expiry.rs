@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use msmq::net::Stop;
+
 use super::BridgeView;
-use crate::net::Stop;
 
 const EVERY: Duration = Duration::from_secs(10);
 

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::mqqb::Moment;
-use crate::net::{Clock, Stop};
+use msmq::Moment;
+use msmq::net::{Clock, Stop};
+
 use crate::telemetry::millis;
 
 /// A liveness heartbeat that beats every second, after taking the locks that all messages need. It stops if the event
@@ -54,8 +55,9 @@ impl Heartbeat {
 mod tests {
     use std::sync::atomic::AtomicBool;
 
+    use msmq::net::StopSwitch;
+
     use super::*;
-    use crate::net::StopSwitch;
 
     #[tokio::test(start_paused = true)]
     async fn the_heartbeat_is_missed_only_when_the_message_path_is_stuck() {

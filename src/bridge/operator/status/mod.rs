@@ -19,6 +19,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use connector_api::Status;
+use msmq::Moment;
+use msmq::net::{Clock, Sessions, Stop};
+use msmq::wire::Guid;
 use tokio::task::JoinSet;
 
 use self::brokers::BrokerReviews;
@@ -36,9 +39,6 @@ use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::route_state::RouteState;
 use crate::config::{Destination, Protection, SecurityMode};
 use crate::directory::Directory;
-use crate::mqqb::Moment;
-use crate::mqqb::wire::Guid;
-use crate::net::{Clock, Sessions, Stop};
 use crate::store::{Store, WriterLiveness};
 use crate::telemetry::tap::{TapReader, TooManyTaps};
 

@@ -4,6 +4,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use msmq::Moment;
+use msmq::net::Stop;
+
 use super::BridgeView;
 use super::problems::lifecycle::{Change, Ending, Flow, Identity, ProblemTracker, Step};
 use super::problems::{Audience, Problem};
@@ -11,8 +14,6 @@ use super::summary::{self, Summaries};
 use crate::bridge::operator::queue_admin::QueueKind;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::route_state::RouteState;
-use crate::mqqb::Moment;
-use crate::net::Stop;
 use crate::store::QueueId;
 use crate::telemetry::text::{counted, exact_span, span};
 use crate::telemetry::wait::Awaited;

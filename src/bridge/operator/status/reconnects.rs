@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use connector_api::Status;
+use msmq::net::Stop;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-
-use crate::net::Stop;
 
 /// Counts the reconnects of each connector. Cheap to clone.
 #[derive(Clone, Debug, Default)]

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use msmq::Moment;
 use serde::Serialize;
 
-use crate::mqqb::Moment;
 use crate::telemetry::Refusal;
 
 /// How long a refusal counts as a problem. It matches the range of the charts on the status page.
@@ -48,9 +48,10 @@ impl RefusalTimes {
 
 #[cfg(test)]
 mod tests {
+    use msmq::wire::MessageClass;
+
     use super::*;
     use crate::bridge::routes::rejection::RefusalCode;
-    use crate::mqqb::wire::MessageClass;
     use crate::telemetry::refusal_causes::explain_refusal;
 
     #[test]

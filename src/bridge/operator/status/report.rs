@@ -1,5 +1,6 @@
 //! The JSON types of `mqbridge status`, `queue list` and `queue peek`.
 
+use msmq::Moment;
 use serde::{Deserialize, Serialize};
 
 use super::snapshot::{BridgeSnapshot, RouteStats};
@@ -8,7 +9,6 @@ use crate::bridge::operator::queue_admin::QueueKind;
 use crate::bridge::tracking::queues::outgoing::status::OutgoingStatus;
 use crate::directory::cached::CacheReport;
 use crate::directory::{DirectoryHealth, Reachability};
-use crate::mqqb::Moment;
 use crate::security::{KeyCacheStats, PrivateKeyInfo, Provider};
 use crate::telemetry::millis;
 

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use connector_api::Status;
+use msmq::Moment;
+use msmq::net::{SessionCounts, SessionLimits, SessionRole};
 
 use super::BridgeView;
 use super::report::{ConnectorStatus, DirectoryStatus, QueueManagerStatus, QueueStatus, SessionStatus};
@@ -18,8 +20,6 @@ use crate::bridge::services::route_state::RouteState;
 use crate::bridge::tracking::queues::outgoing::status::OutgoingStatus;
 use crate::config::Destination;
 use crate::directory::cached::{CacheCounts, CacheReport};
-use crate::mqqb::Moment;
-use crate::net::{SessionCounts, SessionLimits, SessionRole};
 use crate::store::StoreCondition;
 use crate::telemetry::counter_table::{self, CounterFamily, Direction};
 use crate::telemetry::{LatencyReading, OutwardReading, Refusal, RouteCounters, RouteReading, SkewReading};

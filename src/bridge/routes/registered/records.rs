@@ -7,10 +7,10 @@ use std::hash::Hash;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use msmq::wire::Guid;
 use serde::{Deserialize, Serialize};
 
 use crate::bridge::routes::foreign::prefix_of;
-use crate::mqqb::wire::Guid;
 use crate::store::{Note, NoteCategory, Store, StoreError};
 
 /// The GUIDs and numbers learned from directories, by lower-case queue path. Clones share their state.

@@ -3,10 +3,10 @@
 
 use std::collections::HashMap;
 
-use crate::config::queue_name::folded;
-use crate::config::queue_name::is_destination;
+use msmq::wire::{FormatName, Protocol, QueuePath};
+
+use crate::config::queue_name::{folded, is_destination};
 use crate::config::{Accepts, Config, Delivery, Destination, Options, ReturnRoute, Route};
-use crate::mqqb::wire::{FormatName, Protocol, QueuePath};
 
 /// The exchange through which Rebus sends to a queue, with the queue's name as the routing key.
 const REBUS_DIRECT: &str = "RebusDirect";

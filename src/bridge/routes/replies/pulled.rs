@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 
+use msmq::wire::FormatName;
+
 use crate::config::machines::PullSource;
 use crate::config::queue_name::{identity, is_destination};
 use crate::config::reply_to::find_target;
 use crate::config::{Brokers, Config, Options};
-use crate::mqqb::wire::FormatName;
 
 /// A queue that a service can reply to, and that a route pulls from.
 #[derive(Debug)]

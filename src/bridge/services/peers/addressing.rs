@@ -1,10 +1,9 @@
 //! Completes a stored packet with what is known only when it is sent.
 
 use bytes::Bytes;
-
-use crate::mqqb::sequence::SequencePosition;
-use crate::mqqb::wire::{DeliveryMode, DirectField, FormatName, Malformed, QueueField, UserMessage, WideText};
-use crate::net::Peer;
+use msmq::net::Peer;
+use msmq::sequence::SequencePosition;
+use msmq::wire::{DeliveryMode, DirectField, FormatName, Malformed, QueueField, UserMessage, WideText};
 
 /// Returns the packet to send to this peer, with the fields that are known only now: its [`address`], and the sequence
 /// position of a transactional message (MS-MQQB 3.1.7.1.3).

@@ -6,14 +6,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use connector_api::{Fault, FaultKind};
 use futures_util::TryFutureExt;
+use msmq::Moment;
+use msmq::net::{Clock, PeerLocation, SessionChoice, SessionHandle, SessionPool, Unreachable};
+use msmq::wire::{FormatName, Guid};
 
 use super::locator::{LocateError, Locator, known_machine};
 use super::moves::SessionWatches;
 use super::order_queue::{acknowledging_computer, is_order_queue};
 use super::pulled_machines::PulledGuids;
-use crate::mqqb::Moment;
-use crate::mqqb::wire::{FormatName, Guid};
-use crate::net::{Clock, PeerLocation, SessionChoice, SessionHandle, SessionPool, Unreachable};
 
 /// Sessions to other machines. A peer can claim any queue manager GUID when it opens a session, so the choice matters:
 ///

@@ -24,6 +24,6 @@ pub(super) async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, St
         Some(Answer::At(addresses)) => Ok(addresses),
         Some(Answer::Failure) => Err(format!("cannot resolve {host}: Try again")),
         Some(Answer::Silence) => std::future::pending().await,
-        None => crate::net::resolve(host, port).await,
+        None => msmq::net::resolve(host, port).await,
     }
 }

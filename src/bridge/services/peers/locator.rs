@@ -5,6 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use connector_api::{Fault, FaultKind};
+use msmq::net::{PeerLocation, SessionHandle};
+use msmq::wire::{DirectName, FormatName, Guid, Protocol, QueuePath};
 use tokio::sync::watch;
 
 use super::resolve;
@@ -12,8 +14,6 @@ use super::return_addresses::ReturnAddresses;
 use crate::config::{Addresses, Options};
 use crate::directory::registration::computer_name;
 use crate::directory::{Directory, Host, Machine, MachineAddress, PathName, Unavailable, optional_machine};
-use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol, QueuePath};
-use crate::net::{PeerLocation, SessionHandle};
 
 /// The port of every MSMQ machine (MS-MQQB 2.1.1).
 const PORT: u16 = 1801;

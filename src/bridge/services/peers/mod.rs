@@ -12,7 +12,8 @@ pub(crate) mod pulled_machines;
 pub(crate) mod reachability;
 pub(crate) mod return_addresses;
 
+#[cfg(not(test))]
+use msmq::net::resolve;
+
 #[cfg(test)]
 use self::fake_dns::resolve;
-#[cfg(not(test))]
-use crate::net::resolve;

@@ -6,13 +6,13 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use msmq::net::SessionHandle;
+use msmq::wire::FormatName;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::locator::Locator;
 use super::resolve;
-use crate::mqqb::wire::FormatName;
-use crate::net::SessionHandle;
 
 /// The sessions that were chosen for a name.
 #[derive(Default)]

@@ -1,6 +1,6 @@
 //! Names of order queues, in which a machine receives the acknowledgments of its transactional messages.
 
-use crate::mqqb::wire::{FormatName, Guid, QueueSuffix, UserMessage};
+use msmq::wire::{FormatName, Guid, QueueSuffix, UserMessage};
 
 /// Returns the name of the queue for a machine's order and final acknowledgments.
 ///

@@ -9,11 +9,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use msmq::Moment;
+use msmq::net::PeerLocation;
+use msmq::wire::{FormatName, Guid};
 
 use super::connections::Connections;
-use crate::mqqb::Moment;
-use crate::mqqb::wire::{FormatName, Guid};
-use crate::net::PeerLocation;
 
 /// How long an answer is used. A machine gets a new GUID when Message Queuing is installed again.
 const LIFETIME: Duration = Duration::from_mins(10);

@@ -4,12 +4,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use connector_api::Fault;
+use msmq::net::Peer;
+use msmq::wire::{FormatName, Guid};
 use tokio::sync::mpsc;
 
 use super::connections::Connections;
 use super::locator::known_machine;
-use crate::mqqb::wire::{FormatName, Guid};
-use crate::net::Peer;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a route's first message waits to learn the GUID of its destination.

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
+use msmq::net::Peer;
+use msmq::wire::{FormatName, Guid};
 
 use super::locator::known_machine;
 use super::network::network;
-use crate::mqqb::wire::{FormatName, Guid};
-use crate::net::Peer;
 use crate::store::{Note, NoteCategory, Store, StoreError};
 
 /// The most machines that are remembered.

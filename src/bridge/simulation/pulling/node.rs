@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use msmq::Moment;
 use rand::seq::IndexedRandom;
 use test_support::remote_read::{Access, Ack, Handle, Share};
 
@@ -11,7 +12,6 @@ use super::store::{Link, Store};
 use super::{Environment, QUEUE};
 use crate::bridge::from_msmq::pulling::machine::{Action, PullMachine, Settings, Ticket};
 use crate::config::Acknowledge;
-use crate::mqqb::Moment;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 

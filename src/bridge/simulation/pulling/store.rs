@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use msmq::Moment;
 use rand::RngExt;
 
 use super::Environment;
@@ -10,7 +11,6 @@ use super::audit::Id;
 use crate::bridge::from_msmq::pulling::machine::Ticket;
 use crate::bridge::simulation::balance::Place;
 use crate::config::Acknowledge;
-use crate::mqqb::Moment;
 
 /// This many set-aside messages fill the route's quota.
 const QUOTA: usize = 8;

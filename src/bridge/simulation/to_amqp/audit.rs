@@ -1,7 +1,8 @@
 //! Records the fate of every simulated message, and checks the invariants that hold across bridges.
 
+use msmq::Moment;
+
 use crate::bridge::simulation::balance::{Place, check_balance};
-use crate::mqqb::Moment;
 
 /// An index into [`Audit::messages`].
 pub(super) type Id = usize;

@@ -1,11 +1,11 @@
 //! A fan-out exchange with two queues: one with a length limit and `reject-publish`, and an unlimited sibling.
 
 use connector_api::DeliveryError;
+use msmq::Moment;
 
 use super::Random;
 use super::audit::{Audit, Id, InjectedFailure};
 use crate::bridge::from_msmq::publishing::machine::BrokerLink;
-use crate::mqqb::Moment;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition {

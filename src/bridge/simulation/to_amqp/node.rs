@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use connector_api::DeliveryError;
+use msmq::Moment;
+use msmq::wire::Guid;
 
 use super::Environment;
 use super::audit::{Fate, Id, InjectedFailure};
@@ -13,8 +15,6 @@ use crate::bridge::from_msmq::publishing::machine::{
 };
 use crate::bridge::services::reader_lock::UnconfirmedPositions;
 use crate::bridge::simulation::balance::Place;
-use crate::mqqb::Moment;
-use crate::mqqb::wire::Guid;
 use crate::store::Position;
 
 const SIZE: usize = 1000;

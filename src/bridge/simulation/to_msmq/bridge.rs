@@ -9,6 +9,9 @@ mod refusal;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use msmq::Moment;
+use msmq::sequence::Epochs;
+use msmq::wire::Guid;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
@@ -23,9 +26,6 @@ use crate::bridge::to_msmq::consuming::gate::History;
 use crate::bridge::tracking::deliveries::tracker::{Action, DeliveryTracker, SendOutcome};
 use crate::bridge::tracking::ids::ordinals::ids_to_skip;
 use crate::config::{ReturnOptions, ReturnRoute, Settings};
-use crate::mqqb::Moment;
-use crate::mqqb::sequence::Epochs;
-use crate::mqqb::wire::Guid;
 use crate::store::{DeliveryUpdate, QueueId, RowKey};
 
 #[derive(Clone)]

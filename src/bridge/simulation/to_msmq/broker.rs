@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
 
 use connector_api::{Delivery, Disposition, IncomingMessage, QueueCounts, Receipt, Value};
+use msmq::Moment;
 
 use super::audit::Audit;
 use super::{NEVER_DUE, QUEUES, Scenario, number};
-use crate::mqqb::Moment;
 
 /// A header that tells equal messages apart for the audit. The bridge ignores it.
 const PLACE: &str = "x-opt-place";

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use msmq::wire::Guid;
 
 use super::{QUEUES, number};
 use crate::bridge::services::stored::read_packet;
 use crate::bridge::to_msmq::consuming::gate::History;
-use crate::mqqb::wire::Guid;
 use crate::store::{DeliveryRecord, DeliveryUpdate, Position, QueueId, RowKey, StoredMessage};
 
 /// What a message counts for, unless it has grown. Its delivery is not larger.

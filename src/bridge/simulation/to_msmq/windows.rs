@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
+use msmq::Moment;
+use msmq::sequence::SequencePosition;
+use msmq::wire::{Guid, MessageId, TxSequenceId, UserMessage};
+
 use super::{QUEUES, number};
-use crate::mqqb::Moment;
-use crate::mqqb::sequence::SequencePosition;
-use crate::mqqb::wire::{Guid, MessageId, TxSequenceId, UserMessage};
 
 /// Each message restarts the timer of the order acknowledgment, but only for this long (3.1.3.2).
 const MAX_ORDER_ACK_DELAY: Duration = Duration::from_secs(10);

@@ -14,6 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{Delivery, Fault, FaultKind, IncomingMessage, Receipt};
+use msmq::Moment;
+use msmq::sequence::SequencePosition;
+use msmq::wire::MessageId;
 
 use self::admission::{BacklogWait, Inflow};
 pub(crate) use self::flow::{Flow, FlowAction};
@@ -26,9 +29,6 @@ use crate::bridge::services::backoff::Backoff;
 use crate::bridge::tracking::deliveries::tracker::{ChannelId, ChannelOptions, DeliveryTracker, EntryNumber};
 use crate::bridge::tracking::deliveries::{Attempt, DeliveryIdentity};
 use crate::bridge::tracking::queues::outgoing::stall::MAX_ACK_DELAY;
-use crate::mqqb::Moment;
-use crate::mqqb::sequence::SequencePosition;
-use crate::mqqb::wire::MessageId;
 use crate::store::QueueId;
 
 /// The most bytes that may be waiting for a store commit.

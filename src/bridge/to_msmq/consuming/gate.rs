@@ -16,6 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind, QueueCounts};
+use msmq::Moment;
+use msmq::wire::MessageId;
 
 pub(crate) use self::history::History;
 use super::consumer::{CloseReason, Observation, TranslationJob};
@@ -24,8 +26,6 @@ use crate::bridge::services::backoff::Backoff;
 use crate::bridge::tracking::deliveries::Source;
 use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;
 use crate::bridge::tracking::queues::outgoing::stall::MAX_ACK_DELAY;
-use crate::mqqb::Moment;
-use crate::mqqb::wire::MessageId;
 use crate::store::QueueId;
 
 /// The time between inspections. After a full quota it begins shorter, because a busy queue has room again at once.

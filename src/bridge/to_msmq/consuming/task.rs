@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use connector_api::{Connector, Fault, FaultKind, Inlet, Status};
+use msmq::net::Stop;
+use msmq::wire::FormatName;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -37,8 +39,6 @@ use crate::bridge::tracking::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::tracking::queues::outgoing::OutgoingQueues;
 use crate::bridge::tracking::queues::outgoing::stall::MAX_ACK_DELAY;
 use crate::config::{Acknowledge, Destination};
-use crate::mqqb::wire::FormatName;
-use crate::net::Stop;
 use crate::store::{QueueId, StoreError};
 use crate::telemetry::wait::{Awaited, STALL_THRESHOLD};
 

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use msmq::wire::UserMessage;
+
 use super::unsendable;
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::encryption::signing::PendingSignature;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::translate::encode;
-use crate::mqqb::wire::UserMessage;
 use crate::protected_packet::ProtectedPacket;
 
 /// An encoded message, which may still lack its signature.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use connector_api::{Fault, FaultKind, IncomingMessage};
+use msmq::wire::{FormatName, Guid, MessageId, QueuePath, UserMessage};
 use tokio::sync::OnceCell;
 
 pub(crate) use self::frame::Frame;
@@ -39,7 +40,6 @@ use crate::bridge::translate::{
 };
 use crate::config::machines::split_origin;
 use crate::config::{BodyPolicy, Destination, Protection};
-use crate::mqqb::wire::{FormatName, Guid, MessageId, QueuePath, UserMessage};
 use crate::store::QueueId;
 
 /// A delivery translated to an MSMQ message, with its encoded packet.

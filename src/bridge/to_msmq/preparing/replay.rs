@@ -1,6 +1,7 @@
 //! Prepares what a queue command sends: a journal copy with the body that its sender wrote, or a kept delivery.
 
 use bytes::Bytes;
+use msmq::wire::{FormatName, UserMessage};
 
 use super::frame::Frame;
 use super::{PreparedPacket, Preparer, unsendable};
@@ -8,7 +9,6 @@ use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::translate::{JournalCopy, Translated, TranslationContext, resent};
-use crate::mqqb::wire::{FormatName, UserMessage};
 use crate::store::{Change, NewMessage, Position, ProtectedRow, Requeue};
 
 impl Preparer {

@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use connector_api::{Fault, FaultKind, IncomingMessage, Value};
+use msmq::wire::{FormatName, Guid, MessageId, QueueField, UserMessage};
 
 use super::{Preparer, no_queue};
 use crate::bridge::encryption::protector::ProtectError;
@@ -13,7 +14,6 @@ use crate::bridge::tracking::requests::PendingRequest;
 use crate::bridge::translate::{ReplyAddress, frameworks, is_correlated_by_own_id, is_signed};
 use crate::config::reply_to::names_exchange_or_topic;
 use crate::config::{Destination, Protection, ResponseQueue};
-use crate::mqqb::wire::{FormatName, Guid, MessageId, QueueField, UserMessage};
 use crate::store::Requester;
 
 /// Why the reply to a request will not reach its requester.

@@ -1,13 +1,13 @@
 //! Keeps a route from dropping the protection that a message had from its first sender.
 
 use connector_api::IncomingMessage;
+use msmq::wire::{UserHeader, UserMessage};
 
 use super::Preparer;
 use super::jose::{JweHandling, is_jose};
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::translate::{Invalidation, has_copied_mark, is_marked_decrypted, why_invalidated};
 use crate::config::{Protection, ReturnRoute};
-use crate::mqqb::wire::{UserHeader, UserMessage};
 use crate::security::ReceivedJwe;
 
 /// Returns whether the body of a delivery was once encrypted, and is no JWE now. `jwe` is what the route has just done.

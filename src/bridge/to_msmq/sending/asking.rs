@@ -2,12 +2,12 @@
 //! the session shows the bridge's address.
 
 use bytes::Bytes;
+use msmq::net::Peer;
+use msmq::wire::{AckRequest, QueueField, UserHeader, UserMessage};
 
 use super::sender::OutgoingSender;
 use crate::bridge::routes::outgoing_marks::{OutgoingMarks, may_check_arrival};
 use crate::bridge::services::peers::addressing::address;
-use crate::mqqb::wire::{AckRequest, QueueField, UserHeader, UserMessage};
-use crate::net::Peer;
 use crate::store::StoredMessage;
 
 impl OutgoingSender {

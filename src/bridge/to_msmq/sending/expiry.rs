@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::mqqb::Moment;
+use msmq::Moment;
+
 use crate::store::Depth;
 
 /// Schedules the scans for expired messages in a queue that cannot send. A scan runs only once a message has expired,

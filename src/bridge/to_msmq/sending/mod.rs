@@ -10,6 +10,7 @@ mod write_budget;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use msmq::net::{Clock, Stop};
 use tokio::task::JoinSet;
 
 use self::sender::OutgoingSender;
@@ -21,7 +22,6 @@ use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::ids::rollback::EpochWatch;
 use crate::bridge::tracking::queues::outgoing::{OpenedQueues, OutgoingQueues};
 use crate::bridge::tracking::queues::system::SystemQueues;
-use crate::net::{Clock, Stop};
 use crate::store::Store;
 use crate::telemetry::Counters;
 

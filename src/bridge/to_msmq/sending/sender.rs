@@ -6,6 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use msmq::net::{SendRequest, SessionChoice, SessionHandle, Stop};
+use msmq::wire::{QueueField, UserKind};
 use tokio::sync::{mpsc, watch};
 
 use super::SenderContext;
@@ -24,8 +26,6 @@ use crate::bridge::tracking::deliveries::tracker::SendOutcome;
 use crate::bridge::tracking::ids::rollback::EpochWatch;
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::tracking::queues::removals::{Gathering, Removals};
-use crate::mqqb::wire::{QueueField, UserKind};
-use crate::net::{SendRequest, SessionChoice, SessionHandle, Stop};
 use crate::store::{Position, Reader, StoreError};
 
 /// Bytes read from the store at once.

@@ -8,14 +8,14 @@ use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
 use foldhash::HashMap;
+use msmq::Moment;
+use msmq::sequence::{OutgoingSequence, SendAction, SequencePosition};
+use msmq::wire::{MessageClass, MessageId, UserHeader, UserMessage};
 
 use crate::bridge::routes::outgoing_marks::OutgoingMarks;
 use crate::bridge::services::stored::{deadline, read_packet};
 use crate::bridge::tracking::deliveries::Source;
 use crate::bridge::tracking::deliveries::tracker::{DeliveryTracker, SendPermission};
-use crate::mqqb::Moment;
-use crate::mqqb::sequence::{OutgoingSequence, SendAction, SequencePosition};
-use crate::mqqb::wire::{MessageClass, MessageId, UserHeader, UserMessage};
 use crate::store::{Position, QueueId, StoredMessage};
 
 /// The most unacknowledged messages passed to a session. It exceeds the session window, so that the session never runs

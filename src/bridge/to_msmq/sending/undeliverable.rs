@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
+use msmq::Moment;
+use msmq::wire::MessageClass;
 
 use super::SenderContext;
 use super::sender::{OutgoingSender, READ_BYTES, TICK};
@@ -19,8 +21,6 @@ use crate::bridge::services::stored::{deadline, read_packet};
 use crate::bridge::tracking::deliveries::tracker::{SendOutcome, SendPermission};
 use crate::bridge::tracking::queues::outgoing::NO_CALLED_ADDRESS;
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
-use crate::mqqb::Moment;
-use crate::mqqb::wire::MessageClass;
 use crate::store::{Position, QueueId, Reader, SetAside, StoreError, StoredMessage};
 
 /// The stranded messages of one destination. After a restart, they are found again in the store.

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::join_all;
+use msmq::net::{SessionCloser, SettlementHandle};
 use tokio::sync::{mpsc, oneshot};
 
 use super::delivery_wait::DeliveryWait;
-use crate::net::{SessionCloser, SettlementHandle};
 use crate::store::QueueId;
 
 /// Callback that acknowledges a message, so that its sender can delete it.

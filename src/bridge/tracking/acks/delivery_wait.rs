@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::net::Clock;
+use msmq::net::Clock;
+
 use crate::store::{QueueId, Reader, Store};
 
 /// Enough to open a session and get its acknowledgment, which Windows delays by 500 ms.
@@ -93,11 +94,11 @@ impl PendingAckSnapshot {
 
 #[cfg(test)]
 mod tests {
+    use msmq::wire::{Guid, MessageId, QueueField, UserMessage};
     use test_support::event_log::EventLog;
 
     use super::*;
     use crate::bridge::tracking::acks::companion;
-    use crate::mqqb::wire::{Guid, MessageId, QueueField, UserMessage};
     use crate::store::StoreOptions;
 
     #[tokio::test(start_paused = true)]

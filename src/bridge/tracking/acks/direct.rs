@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use msmq::Moment;
+use msmq::net::{SendRequest, SessionHandle};
 use tokio::sync::mpsc;
 
 use super::Acknowledger;
 use crate::bridge::services::peers::order_queue::is_order_queue;
 use crate::bridge::services::stored::read_packet;
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
-use crate::mqqb::Moment;
-use crate::net::{SendRequest, SessionHandle};
 use crate::store::{NewMessage, QueueId};
 
 /// How long to wait for the session acknowledgment before storing instead. A peer may delay the last acknowledgment of

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use msmq::net::Peer;
+use msmq::sequence::SequenceNumbering;
+use msmq::wire::UserHeader;
+
 use super::received::AckReceiver;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::stored::read_user_flags;
 use crate::bridge::tracking::deliveries::tracker::EntryNumber;
 use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, PendingAck, Verdict};
-use crate::mqqb::sequence::SequenceNumbering;
-use crate::mqqb::wire::UserHeader;
-use crate::net::Peer;
 use crate::store::RowKey;
 
 impl AckReceiver {

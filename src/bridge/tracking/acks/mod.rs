@@ -16,6 +16,9 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use msmq::acks;
+use msmq::net::Clock;
+use msmq::sequence::IncomingSequence;
+use msmq::wire::{AckRequest, FormatName, Guid, MessageClass, MessageId, UserMessage};
 
 use self::order_acks::is_direct;
 use self::trace_report::{report, report_queue};
@@ -24,9 +27,6 @@ use crate::bridge::services::peers::order_queue::order_queue;
 use crate::bridge::services::peers::return_addresses::ReturnAddresses;
 use crate::bridge::tracking::ids::ordinals::MessageIdAllocator;
 use crate::bridge::tracking::queues::outgoing::{OutgoingQueues, QueuePurpose};
-use crate::mqqb::sequence::IncomingSequence;
-use crate::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, MessageId, UserMessage};
-use crate::net::Clock;
 use crate::store::{NewMessage, QueueId, ReturnAddress};
 
 /// Builds and addresses acknowledgment messages (MS-MQQB 3.1.7.15), so that they can be stored in the same transaction

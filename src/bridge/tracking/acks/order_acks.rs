@@ -4,15 +4,15 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use msmq::Moment;
+use msmq::net::{Clock, Peer, Stop};
+use msmq::sequence::{IncomingSequence, OrderAckSchedule, SequencePosition};
+use msmq::wire::{DirectField, Guid, QueueField, UserMessage};
 use sha2::{Digest, Sha256};
 use tokio::sync::Notify;
 
 use super::Acknowledger;
 use crate::bridge::services::peers::return_addresses::{LatestSessionFlag, ReturnAddresses};
-use crate::mqqb::Moment;
-use crate::mqqb::sequence::{IncomingSequence, OrderAckSchedule, SequencePosition};
-use crate::mqqb::wire::{DirectField, Guid, QueueField, UserMessage};
-use crate::net::{Clock, Peer, Stop};
 use crate::store::{InSequence, ReturnAddress, SequenceKey, Store, StoreError};
 use crate::telemetry::Counters;
 

@@ -4,6 +4,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
+use msmq::net::{Clock, Peer, SettlementHandle};
+use msmq::sequence::SequenceNumbering;
+use msmq::wire::{MessageClass, UserMessage};
 use tokio::task::JoinSet;
 
 use super::arrival::ArrivalChecks;
@@ -17,9 +20,6 @@ use crate::bridge::tracking::queues::outgoing::OutgoingQueues;
 use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, Answer, PendingAck, Verdict};
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::tracking::queues::system::SystemQueues;
-use crate::mqqb::sequence::SequenceNumbering;
-use crate::mqqb::wire::{MessageClass, UserMessage};
-use crate::net::{Clock, Peer, SettlementHandle};
 use crate::store::Store;
 
 /// Receives the acknowledgments for messages that the bridge sent.

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use msmq::net::Peer;
+use msmq::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
 
 use super::received::AckReceiver;
 use crate::bridge::services::balance::Account;
@@ -13,8 +15,6 @@ use crate::bridge::services::stored::{read_id, read_packet, read_user_flags, unt
 use crate::bridge::tracking::deliveries::tracker::SendOutcome;
 use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, PendingAck, Verdict};
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
-use crate::mqqb::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
-use crate::net::Peer;
 use crate::store::{Position, QueueId, SetAside, StoreError};
 use crate::telemetry::warnings::NO_COPY;
 

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use msmq::net::{Peer, SettlementHandle};
+use msmq::wire::{Guid, MessageClass, TxSequenceId};
 use tokio::sync::mpsc;
 
 use super::settlement::warn_if_negative;
 use crate::bridge::services::peers::reachability::Machines;
 use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;
-use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId};
-use crate::net::{Peer, SettlementHandle};
 
 /// An acknowledgment, and a share of its settlement if it is a final one for another bridge.
 pub(crate) type TakenAck = (Acknowledgment, Option<SharedVerdict>);

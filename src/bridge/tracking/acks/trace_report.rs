@@ -1,8 +1,7 @@
 //! Report messages, which record the hops of a traced message (MS-MQQB 1.3.6, 3.1.5.8.9).
 
 use jiff::Timestamp;
-
-use crate::mqqb::wire::{BaseHeader, FormatName, Guid, MessageClass, MessageId, QueueField, UserMessage, WideText};
+use msmq::wire::{BaseHeader, FormatName, Guid, MessageClass, MessageId, QueueField, UserMessage, WideText};
 
 /// The body type of text in UTF-16 (`VT_BSTR`).
 const TEXT: u32 = 8;
@@ -43,8 +42,9 @@ fn body(message: &UserMessage) -> String {
 
 #[cfg(test)]
 mod tests {
+    use msmq::wire::{DebugHeader, Frame};
+
     use super::*;
-    use crate::mqqb::wire::{DebugHeader, Frame};
 
     #[test]
     fn a_trace_report_has_the_message_id_destination_and_time() {

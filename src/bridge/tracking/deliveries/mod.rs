@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use msmq::Moment;
+use msmq::net::Stop;
 use tokio::sync::{Notify, mpsc, watch};
 
 pub(crate) use self::fingerprint::{Attempt, DeliveryIdentity, Fingerprinter, Source};
@@ -18,8 +20,6 @@ use self::tracker::{Action, ChannelId, DeliveryTracker, SendOutcome};
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::stored::until_written;
-use crate::mqqb::Moment;
-use crate::net::Stop;
 use crate::store::{DeliveryUpdate, Position, QueueId, StoreError};
 
 const TICK: Duration = Duration::from_secs(1);

@@ -25,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
 use connector_api::Receipt;
+use msmq::Moment;
+use msmq::wire::MessageId;
 
 pub(crate) use self::matching::{Admission, Evidence};
 use self::restoring::Restoring;
@@ -33,8 +35,6 @@ use self::settling::RoundTrip;
 pub(crate) use self::settling::SettlementHold;
 pub(crate) use self::sharing::LedgerQueue;
 use super::{Attempt, Source};
-use crate::mqqb::Moment;
-use crate::mqqb::wire::MessageId;
 use crate::store::{DeliveryRecord, DeliveryUpdate, QueueId, RowKey};
 
 /// The number of a [`DeliveryRecord`].

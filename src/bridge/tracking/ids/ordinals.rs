@@ -6,10 +6,10 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use msmq::net::Clock;
+use msmq::wire::{Guid, MessageId};
 use tokio::sync::Notify;
 
-use crate::mqqb::wire::{Guid, MessageId};
-use crate::net::Clock;
 use crate::store::{Store, StoreError};
 
 /// Allocates IDs for the bridge's own messages. No ID is used twice, even after a crash. IDs are reserved from the

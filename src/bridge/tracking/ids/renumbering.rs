@@ -1,6 +1,6 @@
 //! Replaces the id of a message.
 
-use crate::mqqb::wire::{MessageId, QueueField, UserMessage};
+use msmq::wire::{MessageId, QueueField, UserMessage};
 
 /// Gives a message a new id. Administration and response queues that were relative to the old source machine are made
 /// absolute.

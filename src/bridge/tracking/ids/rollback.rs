@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use msmq::net::{Clock, Stop};
+use msmq::sequence::{Epochs, OutgoingSequence};
+use msmq::wire::Guid;
 use tokio::sync::{mpsc, watch};
 
 use super::ordinals::{ClockGapDetector, MessageIdAllocator, ids_to_skip};
 use crate::bridge::services::stored::until_written;
-use crate::mqqb::sequence::{Epochs, OutgoingSequence};
-use crate::mqqb::wire::Guid;
-use crate::net::{Clock, Stop};
 use crate::store::{Store, StoreError, Watermark};
 
 const TICK: Duration = Duration::from_secs(1);

@@ -1,9 +1,9 @@
 //! The dead-letter queues, which hold undeliverable messages of both directions.
 
 use bytes::Bytes;
+use msmq::wire::{UserHeader, UserMessage};
 
 use crate::bridge::services::queue_names::{DEAD_LETTERS, TRANSACTIONAL_DEAD_LETTERS};
-use crate::mqqb::wire::{UserHeader, UserMessage};
 use crate::store::{NewMessage, QueueId, Store, StoreError};
 
 /// The dead-letter queues of this machine.

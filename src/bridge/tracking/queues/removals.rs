@@ -4,9 +4,9 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use msmq::Moment;
+use msmq::net::Clock;
 
-use crate::mqqb::Moment;
-use crate::net::Clock;
 use crate::store::{NewMessage, Position, QueueId, RetentionQueue, Store, StoreError};
 
 /// Maximum number of messages per retried removal.

@@ -4,13 +4,14 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use msmq::Moment;
+use msmq::net::Clock;
+
 use super::dead_letters::DeadLetters;
 use crate::bridge::services::Services;
 use crate::bridge::services::queue_names::SYSTEM_JOURNAL;
 use crate::bridge::services::replay_command::ReplayCommand;
 use crate::bridge::services::stored::until_written;
-use crate::mqqb::Moment;
-use crate::net::Clock;
 use crate::store::{
     NewMessage, Position, QueueId, Reason, RetentionQueue, RowKey, SetAside, Store, StoreError, TransferItem,
 };

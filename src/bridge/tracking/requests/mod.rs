@@ -11,10 +11,11 @@ mod tests;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use msmq::net::{Clock, Stop};
+use msmq::wire::{MessageClass, MessageId, UserMessage};
+
 use self::table::{Forgotten, Limits, RequestTable};
 use crate::bridge::tracking::ids::renumbering::renumber;
-use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
-use crate::net::{Clock, Stop};
 use crate::store::{CorrelationKey, RequestRecord, Requester, Store, StoreError};
 
 const LIMITS: Limits = Limits { unanswered: 100_000, answered: 10_000 };

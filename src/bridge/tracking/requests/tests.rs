@@ -1,9 +1,9 @@
 //! A reply finds its own request, whatever ids the clients choose.
 
+use msmq::wire::{Guid, QueueField};
 use proptest::prelude::*;
 
 use super::*;
-use crate::mqqb::wire::{Guid, QueueField};
 
 /// Few ids, so that clients often choose the same one, as `message-id` or as `correlation-id`.
 const IDS: u32 = 6;

@@ -2,12 +2,13 @@
 
 use std::net::IpAddr;
 
+use msmq::wire::{FormatName, MessageId};
+
 use super::dialect::{Dialect, keys};
 use super::{FrameworkHeaders, body_fields};
 use crate::bridge::routes::replies::endpoints::{BrokerNaming, Endpoints, MsmqEndpoint};
 use crate::config::Framework;
 use crate::config::queue_name::check_destination;
-use crate::mqqb::wire::{FormatName, MessageId};
 
 /// The header with the queue that a message failed in, where a retry is sent.
 const FAILED_QUEUE: &str = "NServiceBus.FailedQ";

@@ -15,14 +15,10 @@ mod unpacking;
 
 use std::collections::HashMap;
 
-use crate::config::{Framework, Unpack};
-
 pub(super) use self::packing::Packer;
 pub(super) use self::unpacking::{BodyState, unpack};
 pub use self::unpacking::{OMITTED, UNPARSED};
-
-#[doc(hidden)]
-pub use crate::compat::names::bridge_translate_frameworks::*;
+use crate::config::{Framework, Unpack};
 
 /// More headers than any framework writes. An extension with more is not unpacked.
 pub const MAX_HEADERS: usize = 1024;

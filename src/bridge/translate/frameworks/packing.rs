@@ -1,6 +1,7 @@
 //! Packs AMQP properties and headers into an MSMQ extension.
 
 use connector_api::{IncomingMessage, Value};
+use msmq::wire::{FormatName, MessageId, QueueField, UserMessage};
 
 use super::addresses::{AddressTranslator, Towards, format_name};
 use super::dialect::{self, Dialect, is_own, keys};
@@ -10,7 +11,6 @@ use crate::bridge::routes::replies::endpoints::Endpoints;
 use crate::bridge::translate::carried::render;
 use crate::bridge::translate::to_msmq::header_values::integer;
 use crate::config::Framework;
-use crate::mqqb::wire::{FormatName, MessageId, QueueField, UserMessage};
 
 /// Header that only routes from MSMQ set. It distinguishes a returning message from one that originated at the broker.
 const FROM_MSMQ: &str = "msmq-source-machine";

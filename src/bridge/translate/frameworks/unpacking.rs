@@ -1,6 +1,7 @@
 //! Unpacks an MSMQ extension into AMQP headers.
 
 use connector_api::{Body, Headers, Message, Value};
+use msmq::wire::UserMessage;
 
 use super::addresses::{AddressTranslator, Towards};
 use super::dialect::{Dialect, keys, state_intent};
@@ -9,7 +10,6 @@ use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::replies::endpoints::BrokerNaming;
 use crate::bridge::translate::ids::correlation;
 use crate::config::{Framework, Unpack};
-use crate::mqqb::wire::UserMessage;
 
 /// The header that gives the reason why an extension could not be unpacked.
 pub const UNPARSED: &str = "msmq-headers-unparsed";

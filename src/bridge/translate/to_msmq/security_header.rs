@@ -2,12 +2,12 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use connector_api::{Headers, Value};
+use msmq::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage, WideText};
 
 use super::Unsendable;
 use super::header_values::{boolean, integer, is_lost};
 use crate::bridge::translate::signed_headers::text;
 use crate::config::Protection;
-use crate::mqqb::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage, WideText};
 
 /// Values of `SecurityHeader.Flags.ST`, the type of the sender ID.
 const USER: u16 = 1;

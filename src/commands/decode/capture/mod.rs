@@ -12,16 +12,13 @@ use std::io::Read;
 use std::net::SocketAddr;
 
 use jiff::Timestamp;
+use msmq::wire::Ping;
 use serde_json::{Value, json};
 
 use self::file::CapturedFrame;
 use self::segment::{Segment, TransportPayload, look_into};
 use self::stream::Stream;
 use super::packets::{Content, DecodedRange};
-use crate::mqqb::wire::Ping;
-
-#[doc(hidden)]
-pub use crate::compat::names::capture::*;
 
 /// Maximum number of bytes buffered across all connections. The longest idle connections are dropped first.
 const MAX_HELD: usize = 64 << 20;

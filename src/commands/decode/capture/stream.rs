@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use msmq::wire::{BaseHeader, FrameSplitter, MAX_PACKET_SIZE, Packet};
 
 use super::segment::Segment;
 use crate::commands::decode::packets::{Content, DecodedRange};
-use crate::mqqb::wire::{BaseHeader, FrameSplitter, MAX_PACKET_SIZE, Packet};
 
 /// Maximum number of out-of-order bytes to buffer. No connection has more in flight, so a gap that is still open at
 /// this point is missing from the capture.

@@ -1,9 +1,10 @@
 //! The open points of `docs/development/spec-notes.md`, each with a function that answers it for a packet.
 
-use crate::commands::decode::inspection::{ANY_SIGNATURE, DecodeOptions};
-use crate::mqqb::wire::{
+use msmq::wire::{
     FinalAckBody, OrderAckBody, Packet, QueueField, SecurityHeader, SenderId, SessionHeader, UserKind, UserMessage,
 };
+
+use crate::commands::decode::inspection::{ANY_SIGNATURE, DecodeOptions};
 use crate::security::{
     Authenticity, BadSignature, ClearBody, FormatNameLists, KeyForm, SignatureLayout, SignatureVersion,
     VerifiedSignature,

@@ -3,13 +3,13 @@
 use std::collections::{BTreeSet, HashMap};
 
 use icu_normalizer::DecomposingNormalizerBorrowed;
+use msmq::wire::{NotASid, Sid};
 
 use super::inventory::{AccessEntry, Privacy, Queue};
 use crate::config::machines::queue::PulledQueueError;
 use crate::config::problem::Escaped;
 use crate::config::queue_name::{check_name, parse_local};
 use crate::config::queue_name_error::QueueNameError;
-use crate::mqqb::wire::{NotASid, Sid};
 
 /// Why a queue of the inventory can't have a route.
 #[derive(Debug, thiserror::Error)]

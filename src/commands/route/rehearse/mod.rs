@@ -5,6 +5,8 @@ mod outcome;
 use std::io;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use msmq::net::{Clock, RemoteTrace};
+use msmq::wire::Guid;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -20,8 +22,6 @@ use crate::commands::pulling_route::{RemoteTarget, TargetError, probe_of};
 use crate::config::{Secret, Settings};
 use crate::daemon::configuration::read_for;
 use crate::directory::file::Snapshot;
-use crate::mqqb::wire::Guid;
-use crate::net::{Clock, RemoteTrace};
 
 const REHEARSE: &str = "rehearse";
 

@@ -1,9 +1,10 @@
 //! Finds routes that no sender can use, given the content of a directory file.
 
+use msmq::wire::SenderId;
+
 use crate::config::{Authenticate, Route};
 use crate::directory::PathName;
 use crate::directory::file::{Snapshot, UserIndex, groups};
-use crate::mqqb::wire::SenderId;
 use crate::security::{AccessList, Groups, Trustee};
 
 /// Returns the configuration key and text of a warning if the route admits no sender. `path` is the route's queue.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use mqbridge::bridge::RouteBalance;
-use mqbridge::mqqb::wire::{TxSequenceId, UserMessage};
+use msmq::wire::{TxSequenceId, UserMessage};
 
 use super::site::{MISTYPED_QUEUE, OUTWARD, Site};
 

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use connector_api::IncomingMessage;
 use connector_api::memory::PublishResponse;
 use mqbridge::bridge::{MoveRequest, QueueError, ReplayRequest};
-use mqbridge::mqqb::wire::{
+use mqbridge::store::StoreError;
+use msmq::wire::{
     DeliveryMode, FinalAckBody, MessageClass, MessageId, OrderAckBody, QueueField, UserMessage, WideText,
 };
-use mqbridge::store::StoreError;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;

@@ -2,7 +2,7 @@
 
 use connector_api::IncomingMessage;
 use mqbridge::config::Framework::{NServiceBus, Rebus};
-use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
+use msmq::wire::{SecurityHeader, SecurityItem, UserMessage};
 use test_support::remote_read::RemoteReadServer;
 
 use super::round_trip::{RoundTrip, extension, inward, packed, republished, text, with};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use connector_api::{IncomingMessage, Value};
 use mqbridge::config::Framework::{NServiceBus, Rebus};
-use mqbridge::mqqb::wire::{Guid, QueueField, UserMessage};
+use msmq::wire::{Guid, QueueField, UserMessage};
 
 use super::round_trip::{NSERVICEBUS, RoundTrip, TRACEPARENT, extension, packed, republished, text, with};
 use crate::harness::setup::incoming;

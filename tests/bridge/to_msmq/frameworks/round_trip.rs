@@ -3,7 +3,7 @@
 use connector_api::{IncomingMessage, Message, Value};
 use mqbridge::bridge::translate::frameworks::{FrameworkHeaders, read, write};
 use mqbridge::config::Framework;
-use mqbridge::mqqb::wire::{Guid, UserMessage};
+use msmq::wire::{Guid, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::wait::until;
 

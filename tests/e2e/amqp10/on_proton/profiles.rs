@@ -1,6 +1,6 @@
 //! What an operator sees on the profiles of Service Bus, Artemis, ActiveMQ and IBM MQ.
 
-use mqbridge::mqqb::wire::WideText;
+use msmq::wire::WideText;
 use serde_json::{Value, json};
 use testkit::{BrokerProfile, ProtonBroker};
 

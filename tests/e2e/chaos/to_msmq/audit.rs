@@ -35,12 +35,12 @@ pub(super) fn ranges(numbers: &[u32]) -> String {
 
 mod tests {
     use bytes::Bytes;
-    use mqbridge::mqqb::wire::{
+    use msmq::wire::{
         DeliveryMode, FormatName, Guid, MessageId, QueueField, TransactionHeader, TxSequenceId, UserMessage,
     };
+    use test_support::receiver::state::ReceiverState;
 
     use super::DeliveryAudit;
-    use test_support::receiver::state::ReceiverState;
 
     fn message(ordinal: u32, queue: &str, number: u32) -> UserMessage {
         let queue = QueueField::direct(&FormatName::parse_direct(&format!(r"OS:win01\private$\{queue}")).unwrap());

@@ -7,10 +7,10 @@ mod from_json;
 mod from_xml;
 mod options;
 
-use crate::{BodyEncodeError, Lists, limits};
 use frame::Frame;
-
 pub use options::WcfOptions;
+
+use crate::{BodyEncodeError, Lists, limits};
 
 /// Returns the framed envelopes for `text`, which is XML or JSON.
 pub(crate) fn write(text: &str, options: &WcfOptions, lists: &Lists) -> Result<Vec<u8>, BodyEncodeError> {

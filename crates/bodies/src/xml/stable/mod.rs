@@ -12,19 +12,19 @@ use std::collections::{BTreeSet, HashMap};
 use std::mem;
 use std::rc::Rc;
 
+use dataset::DataSet;
+use element::{DeclaredType, Element, Place};
+use form::Form;
+pub(crate) use references::CopyBudget;
+use references::Targets;
+use scope::Scope;
+
 use super::document::Document;
 use super::members::Members;
 use super::names::{NamedLists, local, plain, split};
 use crate::Lists;
 use crate::decode_error::BodyDecodeError;
 use crate::json::JsonWriter;
-use dataset::DataSet;
-use element::{DeclaredType, Element, Place};
-use form::Form;
-use references::Targets;
-use scope::Scope;
-
-pub(crate) use references::CopyBudget;
 
 pub(super) fn json(document: &Document, limit: usize, lists: &Lists) -> Result<Vec<u8>, BodyDecodeError> {
     let mut copies = CopyBudget::new(limit);

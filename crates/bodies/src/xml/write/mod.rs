@@ -8,16 +8,16 @@ mod scalar;
 use std::borrow::Cow;
 use std::collections::HashSet;
 
+pub(crate) use escape::{push_attribute, push_content, push_text};
+pub(crate) use name::{encode_name, invalid_name, is_name, split_name};
+use prefixes::Prefixes;
+pub(crate) use prefixes::{XML, check_binding, check_space, undeclared};
+pub(crate) use scalar::{plain_number, scalar_text};
+
+pub(crate) use super::names::{SCHEMA_INSTANCE, SERIALIZATION};
 use crate::encode_error::BodyEncodeError;
 use crate::json_index::{JsonIndex, Member, Value};
 use crate::{Lists, limits};
-use prefixes::Prefixes;
-
-pub(crate) use super::names::{SCHEMA_INSTANCE, SERIALIZATION};
-pub(crate) use escape::{push_attribute, push_content, push_text};
-pub(crate) use name::{encode_name, invalid_name, is_name, split_name};
-pub(crate) use prefixes::{XML, check_binding, check_space, undeclared};
-pub(crate) use scalar::{plain_number, scalar_text};
 
 pub(crate) const DECLARATION: &str = "<?xml version=\"1.0\"?>\n";
 

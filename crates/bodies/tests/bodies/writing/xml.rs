@@ -1,7 +1,6 @@
 //! JSON to XML, as `XmlMessageFormatter` reads it.
 
-use crate::common::writing::{LISTS, XML};
-use crate::common::writing::{assert_refused, written};
+use crate::common::writing::{LISTS, XML, assert_refused, written};
 
 #[test]
 fn the_items_of_a_list_have_its_prefix() {

@@ -4,8 +4,7 @@ use msmq_bodies::{BodyDecodeError, JsonShape, OutputFormat, read_with};
 use serde_json::json;
 use test_support::body_encoders::datagram;
 
-use crate::common::xml::stable;
-use crate::common::xml::{json_text, json_value, options};
+use crate::common::xml::{json_text, json_value, options, stable};
 
 const NAMESPACES: &str =
     "xmlns:i='http://www.w3.org/2001/XMLSchema-instance' xmlns:z='http://schemas.microsoft.com/2003/10/Serialization/'";

@@ -3,8 +3,7 @@
 use msmq_bodies::{TargetFormat, write};
 
 use super::assert_received;
-use crate::common::writing::written;
-use crate::common::writing::{LISTS, XML};
+use crate::common::writing::{LISTS, XML, written};
 
 /// Checks the members of one class, in JSON and as .NET has them.
 #[track_caller]

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use msmq::net::{SessionCounts, SessionLimits};
+use msmq::wire::MessageClass;
+
 use super::*;
 use crate::bridge::{
     ConnectorStats, ConnectorStatus, DecryptionStats, DirectoryStats, DirectoryStatus, QueueManagerStatus, QueueStats,
     QueueStatus, RouteState, SessionStats,
 };
 use crate::directory::cached::CacheCounts;
-use crate::mqqb::wire::MessageClass;
-use crate::net::{SessionCounts, SessionLimits};
 use crate::security::KeyCacheStats;
 use crate::store::{StoreCondition, VolumeSpace};
 use crate::telemetry::{LatencyReading, OutwardReading, Refusal, RouteReading, SkewReading};

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use connector_api::{DeliveryError, Fault, Message, Status};
+use msmq::wire::MessageClass;
 
 use super::{ForwarderDriver, MANY};
 use crate::bridge::from_msmq::publishing::in_flight::{PublishTicket, SettledBatch};
@@ -22,7 +23,6 @@ use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::services::{fairness, tap};
 use crate::bridge::tracking::queues::removals::Gathering;
 use crate::config::{FailureDestination, UnroutablePolicy};
-use crate::mqqb::wire::MessageClass;
 use crate::store::{Position, StoreError};
 use crate::telemetry::millis;
 

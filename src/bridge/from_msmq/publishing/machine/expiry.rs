@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use msmq::Moment;
+
 use super::READ_BYTES;
-use crate::mqqb::Moment;
 use crate::store::Position;
 
 const TICK: Duration = Duration::from_millis(500);

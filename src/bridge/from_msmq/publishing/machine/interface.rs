@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use connector_api::{DeliveryError, Fault};
+use msmq::wire::Guid;
 
 use crate::bridge::services::reader_lock::UnconfirmedPositions;
-use crate::mqqb::wire::Guid;
 use crate::store::Position;
 
 #[derive(Clone, Copy, Debug)]

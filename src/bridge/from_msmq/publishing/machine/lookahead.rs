@@ -6,8 +6,9 @@
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 
+use msmq::wire::Guid;
+
 use super::QueuedMessage;
-use crate::mqqb::wire::Guid;
 use crate::store::Position;
 
 #[derive(Debug)]

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 use connector_api::DeliveryError;
 use foldhash::{HashMap, HashSet};
+use msmq::Moment;
+use msmq::wire::Guid;
 
 use self::expiry::ExpiryTracker;
 pub(crate) use self::interface::{
@@ -26,8 +28,6 @@ use self::unbound_keys::UnboundKeys;
 use self::window::Window;
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::reader_lock::UnconfirmedPositions;
-use crate::mqqb::Moment;
-use crate::mqqb::wire::Guid;
 use crate::store::Position;
 
 /// Maximum bytes of messages that a route holds in memory.

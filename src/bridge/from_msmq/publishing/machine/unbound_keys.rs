@@ -7,9 +7,10 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
+use msmq::Moment;
+use msmq::wire::Guid;
+
 use super::{Cursor, SurveyedMessage};
-use crate::mqqb::Moment;
-use crate::mqqb::wire::Guid;
 use crate::store::Position;
 
 /// The number of different keys, from the head of the queue on, whose first message is a probe.

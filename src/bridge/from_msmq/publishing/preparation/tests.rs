@@ -2,6 +2,8 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use msmq::wire::{Guid, QueueField};
+
 use super::*;
 use crate::bridge::encryption::decryptor::SenderTrustLevel;
 use crate::bridge::encryption::protector::MessageProtector;
@@ -13,7 +15,6 @@ use crate::bridge::services::peers::locator::Locator;
 use crate::bridge::services::peers::return_addresses::ReturnAddresses;
 use crate::config::Options;
 use crate::harness::setup::{Builder, inward};
-use crate::mqqb::wire::{Guid, QueueField};
 use crate::security::{BodyEncryptionKey, Cipher, Keyring, PrivateKey, Provider, SendKeyCache};
 use crate::store::{Store, StoreOptions};
 

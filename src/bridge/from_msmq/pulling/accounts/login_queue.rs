@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::select_all;
+use msmq::Moment;
+use msmq::net::Clock;
 use tokio::sync::{Mutex, watch};
-
-use crate::mqqb::Moment;
-use crate::net::Clock;
 
 /// Admits callers in order of arrival. Holds the open turns with their start times, newest first.
 #[derive(Debug, Default)]

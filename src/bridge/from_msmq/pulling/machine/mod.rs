@@ -15,7 +15,7 @@ mod tests;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::mqqb::Moment;
+use msmq::Moment;
 
 /// How long Windows may wait for a message. A stop waits for this call.
 const LONG_POLL: Duration = Duration::from_secs(2);

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
+use msmq::wire::{FormatName, UserMessage};
 
 use super::Candidate;
 use crate::bridge::operator::queue_admin::move_refusal::MoveRefusal;
@@ -13,7 +14,6 @@ use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::config::machines::local_queue_of;
 use crate::config::queue_name::{folded, is_same_name};
-use crate::mqqb::wire::{FormatName, UserMessage};
 use crate::store::SetAside;
 
 impl QueueAdmin {

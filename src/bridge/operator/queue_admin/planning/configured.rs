@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use msmq::wire::{FormatName, UserMessage};
+
 use super::{Candidate, Plan};
 use crate::bridge::operator::queue_admin::QueueAdmin;
 use crate::bridge::operator::queue_admin::move_refusal::MoveRefusal;
@@ -15,7 +17,6 @@ use crate::bridge::services::queue_names::REFUSED;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::bridge::tracking::queues::outgoing::NO_CALLED_ADDRESS;
 use crate::config::queue_name::is_same_name;
-use crate::mqqb::wire::{FormatName, UserMessage};
 use crate::store::{Change, Requeue, StoredMessage};
 use crate::telemetry::text::shell_quoted;
 

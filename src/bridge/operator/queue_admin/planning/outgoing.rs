@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use msmq::wire::{FormatName, MessageClass, UserMessage};
 
 use super::Candidate;
 use super::sending::readdress;
@@ -17,7 +18,6 @@ use crate::bridge::tracking::queues::outgoing::Retention;
 use crate::bridge::translate::encode;
 use crate::config::Destination;
 use crate::config::queue_name::is_same_name;
-use crate::mqqb::wire::{FormatName, MessageClass, UserMessage};
 use crate::protected_packet::{ProtectedPacket, RequiredProtection};
 use crate::store::{Change, NewMessage, ProtectedRow, QueueId, Requeue};
 

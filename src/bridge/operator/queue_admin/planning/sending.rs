@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use msmq::wire::{FormatName, Guid, QueueField, UserMessage};
+
 use super::{Candidate, Plan};
 use crate::bridge::from_msmq::publishing::preparation::decrypt;
 use crate::bridge::operator::queue_admin::QueueAdmin;
@@ -17,9 +19,7 @@ use crate::bridge::to_msmq::preparing::Preparer;
 use crate::bridge::tracking::queues::outgoing::QueuePurpose;
 use crate::bridge::translate::{JournalCopy, make_transactional};
 use crate::config::Delivery;
-use crate::config::queue_name::check_destination;
-use crate::config::queue_name::is_same_name;
-use crate::mqqb::wire::{FormatName, Guid, QueueField, UserMessage};
+use crate::config::queue_name::{check_destination, is_same_name};
 
 impl QueueAdmin {
     /// Plans for a message that is moved to a route to MSMQ. `is_meant` if it is that route's, or was selected by route.

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use msmq::Moment;
+
 use super::Problem;
 use crate::bridge::operator::status::refusals::RECENT;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::sharing::Conflict;
-use crate::mqqb::Moment;
 
 /// The names of the routes that have each conflict.
 pub(super) type Conflicts = BTreeMap<Conflict, Vec<String>>;

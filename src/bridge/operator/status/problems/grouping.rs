@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
+use msmq::Moment;
 
 use super::diagnosis::Diagnosis;
 use super::observations::{ConnectorFault, DestinationFault, Observations, RouteFault, StoreFault, WaitingPlace};
@@ -16,7 +17,6 @@ use crate::bridge::operator::status::route_health::Obstacle;
 use crate::bridge::services::disk_watch::{DISK_HUNG, HUNG_AFTER};
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tracking::queues::outgoing::state::OutgoingState;
-use crate::mqqb::Moment;
 use crate::store::StoreError;
 use crate::telemetry::text::{counted, span, without_numbers};
 use crate::telemetry::warnings::RESTORE_STATE;

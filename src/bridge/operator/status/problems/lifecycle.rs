@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use msmq::Moment;
+
 use super::Problem;
-use crate::mqqb::Moment;
 use crate::telemetry::text::without_numbers;
 
 /// A problem opens once it has lasted this long, so that a reconnect or a reload opens none.

@@ -21,6 +21,7 @@ mod turned_away;
 
 use std::sync::PoisonError;
 
+use msmq::Moment;
 use serde::{Deserialize, Serialize};
 
 use self::observations::Observations;
@@ -33,7 +34,6 @@ use crate::bridge::encryption::key_use::KeyUse;
 pub(crate) use crate::bridge::routes::redaction::Audience;
 use crate::bridge::services::balance::RouteBalance;
 use crate::config::problem::Escaped;
-use crate::mqqb::Moment;
 
 /// A problem that needs an operator's attention. Its texts are single lines without control characters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

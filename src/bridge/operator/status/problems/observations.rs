@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind, Status};
+use msmq::Moment;
+use msmq::net::TurnedAway;
 
 use super::Audience;
 use super::conflicts::{self, Conflicts};
@@ -20,8 +22,6 @@ use crate::bridge::services::queue_names::FAILED;
 use crate::bridge::tracking::queues::outgoing::stall::Stall;
 use crate::bridge::tracking::queues::outgoing::status::{OutgoingStatus, Silence, TroubledQueue};
 use crate::config::{Acknowledge, Destination};
-use crate::mqqb::Moment;
-use crate::net::TurnedAway;
 use crate::store::{Store, StoreError, VolumeSpace};
 use crate::telemetry::refusal_causes::RefusalGroup;
 use crate::telemetry::wait::{Awaited, STALL_THRESHOLD};

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use msmq::Moment;
+
 use super::Problem;
 use crate::bridge::operator::status::BridgeView;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::services::route_state::RouteState;
-use crate::mqqb::Moment;
 use crate::telemetry::wait::Awaited;
 
 /// The names of the stalled routes, by what they wait for.

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use msmq::net::TurnedAway;
+
 use super::observations::{Observations, RouteFault, WaitingPlace};
 use super::{Audience, Problem};
 use crate::bridge::operator::status::BridgeView;
 use crate::bridge::operator::status::refusals::RECENT;
 use crate::bridge::operator::status::route_health::Obstacle;
 use crate::bridge::routes::dependency::Dependency;
-use crate::net::TurnedAway;
 use crate::telemetry::refusal_causes::explain_refusal;
 use crate::telemetry::text::counted;
 

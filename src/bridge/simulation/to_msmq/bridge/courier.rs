@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use msmq::sequence::{Epochs, OutgoingSequence, SequenceNumbering, SequencePosition};
+use msmq::wire::MessageClass;
 use rand::RngExt;
 
 use super::{Intake, Io, Write};
@@ -11,8 +13,6 @@ use crate::bridge::simulation::to_msmq::number;
 use crate::bridge::to_msmq::sending::transmitter::{Action, AfterAck, PollContext, Transmission, Transmitter};
 use crate::bridge::tracking::acks::settlement::FinalAckAction;
 use crate::bridge::tracking::deliveries::tracker::SendOutcome;
-use crate::mqqb::sequence::{Epochs, OutgoingSequence, SequenceNumbering, SequencePosition};
-use crate::mqqb::wire::MessageClass;
 use crate::store::{Position, QueueId};
 
 const WINDOW: usize = 4;

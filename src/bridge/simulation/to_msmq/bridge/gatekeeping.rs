@@ -1,6 +1,7 @@
 //! Connects a [`Gate`] to the simulated disk, as `consuming/task/inspection.rs` does to the real one.
 
 use connector_api::Fault;
+use msmq::wire::MAX_PACKET_SIZE;
 
 use super::{Io, Write};
 use crate::bridge::services::store_fault::store_fault;
@@ -8,7 +9,6 @@ use crate::bridge::simulation::to_msmq::disk::{Disk, MESSAGE_BYTES};
 use crate::bridge::simulation::to_msmq::{Unsendable, World};
 use crate::bridge::to_msmq::consuming::gate::{Conditions, Gate, GateOptions, History, Hold, Inspection};
 use crate::bridge::to_msmq::consuming::sharing::Sharing;
-use crate::mqqb::wire::MAX_PACKET_SIZE;
 use crate::store::{QueueId, StoreError};
 
 pub(super) struct RouteGate {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use msmq::Moment;
+use msmq::wire::{FormatName, Guid, MessageId, UserMessage};
 use rand::RngExt;
 
 use super::gatekeeping::RouteGate;
@@ -21,8 +23,6 @@ use crate::bridge::tracking::deliveries::Fingerprinter;
 use crate::bridge::tracking::deliveries::tracker::{ChannelOptions, DeliveryTracker};
 use crate::bridge::translate::{TranslationContext, encode, to_msmq};
 use crate::config::{ReturnOptions, ReturnRoute};
-use crate::mqqb::Moment;
-use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
 use crate::store::{DeliveryRecord, QueueId, RowKey, Stream};
 
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]

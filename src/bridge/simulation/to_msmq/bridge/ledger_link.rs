@@ -2,6 +2,9 @@
 
 use std::collections::VecDeque;
 
+use msmq::Moment;
+use msmq::sequence::SequencePosition;
+use msmq::wire::{Guid, MessageClass, TxSequenceId, UserMessage};
 use rand::RngExt;
 
 use super::Io;
@@ -10,9 +13,6 @@ use crate::bridge::to_msmq::consuming::sharing::retransmission::{REPEAT_INTERVAL
 use crate::bridge::to_msmq::consuming::sharing::{Sharing, SharingAction, SharingEvent};
 use crate::bridge::tracking::deliveries::Fingerprinter;
 use crate::bridge::tracking::deliveries::ledger::Presence;
-use crate::mqqb::Moment;
-use crate::mqqb::sequence::SequencePosition;
-use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId, UserMessage};
 
 pub(super) struct LedgerLink {
     queue: usize,

@@ -10,6 +10,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use msmq::Moment;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -17,7 +18,6 @@ use super::{Condition, Episode, Incident, SLOW_LINK, SLOWEST_READ, pick};
 use crate::bridge::simulation::to_msmq::bridge::{self, Bridge};
 use crate::bridge::simulation::to_msmq::disk::{MESSAGE_BYTES, queue_of_gone_client};
 use crate::bridge::simulation::to_msmq::{Fault, Ids, QUEUES, Scenario, World, audit};
-use crate::mqqb::Moment;
 use crate::store::QueueId;
 
 /// Twice the delivery limit.

@@ -4,6 +4,8 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use connector_api::Delivery;
+use msmq::Moment;
+use msmq::wire::MessageId;
 
 use super::{
     Action, Consumer, Lookahead, MAX_BACKLOG_BYTES, OVERFLOW_TIMEOUT, Sharing, TranslationJob, deduct_waiting, size,
@@ -13,8 +15,6 @@ use crate::bridge::tracking::deliveries::DeliveryIdentity;
 use crate::bridge::tracking::deliveries::ledger::SentMessage;
 use crate::bridge::tracking::deliveries::tracker::{Admission, DeliveryTracker, Evidence};
 use crate::bridge::tracking::queues::outgoing::stall::MAX_ACK_DELAY;
-use crate::mqqb::Moment;
-use crate::mqqb::wire::MessageId;
 
 /// A broker sends its redeliveries together, so a pause ends them.
 const REDELIVERY_PAUSE: Duration = Duration::from_secs(2);

@@ -3,9 +3,10 @@
 //! Over AMQP 0-9-1, each settlement brings a further delivery, and a consumer can only be cancelled once none is on its
 //! way. So the settlements are withheld until then.
 
+use msmq::Moment;
+
 use super::{Action, Consumer, PROBATION_AFTER_FULL};
 use crate::bridge::tracking::deliveries::tracker::{DeliveryTracker, SettlementHold};
-use crate::mqqb::Moment;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flow {

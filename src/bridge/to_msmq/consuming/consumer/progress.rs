@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
+use msmq::Moment;
 
 use super::Consumer;
 use super::admission::Inflow;
 use crate::bridge::tracking::deliveries::Attempt;
 use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;
-use crate::mqqb::Moment;
 use crate::telemetry::wait::Awaited;
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::mqqb::Moment;
+use msmq::Moment;
+
 use crate::telemetry::wait::{Awaited, RouteWait};
 
 const INTERVAL: Duration = Duration::from_secs(10);

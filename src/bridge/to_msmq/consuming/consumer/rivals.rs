@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::mqqb::Moment;
+use msmq::Moment;
 
 const RECHECK_INTERVAL: Duration = Duration::from_mins(1);
 

@@ -3,12 +3,12 @@ mod new_sequences;
 
 use bytes::Bytes;
 use connector_api::{Address, Receipt};
+use msmq::wire::{Guid, MessageId};
 
 use super::*;
 use crate::bridge::tracking::deliveries::ledger::Presence;
 use crate::bridge::tracking::deliveries::tracker::{SendOutcome, SendPermission};
 use crate::bridge::tracking::deliveries::{Attempt, tracker};
-use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::Position;
 
 const QUEUE: QueueId = QueueId(1);

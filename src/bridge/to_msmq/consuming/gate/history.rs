@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
+use msmq::wire::MAX_PACKET_SIZE;
 use serde::{Deserialize, Serialize};
 
 use crate::bridge::to_msmq::consuming::consumer::{CloseReason, Observation};
 use crate::bridge::tracking::deliveries::Attempt;
-use crate::mqqb::wire::MAX_PACKET_SIZE;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSE: Duration = Duration::from_hours(1);

@@ -10,6 +10,8 @@ use connector_api::{
 };
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use msmq::net::Peer;
+use msmq::wire::{FormatName, MessageId};
 use tokio::sync::{mpsc, watch};
 
 use super::resending::TakeoverSession;
@@ -27,8 +29,6 @@ use crate::bridge::tracking::deliveries::ledger::{Presence, Tail};
 use crate::bridge::tracking::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::tracking::ids::rollback::RollbackGuard;
 use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;
-use crate::mqqb::wire::{FormatName, MessageId};
-use crate::net::Peer;
 
 /// The acknowledgments that can wait for a route: a final one for each open delivery, and some more.
 pub(super) const MAX_ACKNOWLEDGMENTS: usize = 1 << 17;

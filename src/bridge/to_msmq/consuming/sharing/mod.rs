@@ -12,6 +12,9 @@ mod takeover;
 use std::time::Duration;
 
 use bytes::Bytes;
+use msmq::Moment;
+use msmq::sequence::SequencePosition;
+use msmq::wire::{FinalAckBody, Guid, MessageClass, MessageId, TxSequenceId};
 
 use self::roster::Roster;
 use self::takeover::Takeover;
@@ -21,9 +24,6 @@ use crate::bridge::tracking::deliveries::ledger::{
 };
 use crate::bridge::tracking::deliveries::tracker::{ChannelId, DeliveryTracker, SendOutcome};
 use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;
-use crate::mqqb::Moment;
-use crate::mqqb::sequence::SequencePosition;
-use crate::mqqb::wire::{FinalAckBody, Guid, MessageClass, MessageId, TxSequenceId};
 use crate::telemetry::wait::Awaited;
 
 /// How long the broker may take to deliver an entry that was appended.

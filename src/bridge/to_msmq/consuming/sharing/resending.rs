@@ -4,6 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use msmq::net::{SendRequest, SessionHandle};
+use msmq::sequence::SequencePosition;
+use msmq::wire::{FormatName, Guid, MessageId, UserMessage};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -18,9 +21,6 @@ use crate::bridge::to_msmq::consuming::consumer::{Event, TranslationJob};
 use crate::bridge::to_msmq::preparing::{PreparedPacket, Preparer};
 use crate::bridge::tracking::acks::takeovers::{Interest, Subscription, TakenAck};
 use crate::bridge::tracking::queues::outgoing::inbox::Acknowledgment;
-use crate::mqqb::sequence::SequencePosition;
-use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
-use crate::net::{SendRequest, SessionHandle};
 use crate::protected_packet::ProtectedPacket;
 
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);

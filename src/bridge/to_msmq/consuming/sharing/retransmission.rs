@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::mqqb::sequence::SequencePosition;
+use msmq::sequence::SequencePosition;
 
 /// A destination acknowledges within ten seconds (MS-MQQB 3.1.3.2), but the acknowledgment can be lost or go to the former
 /// bridge. Each repetition of a message asks for another one.
@@ -67,8 +67,9 @@ impl<T: Clone> Retransmission<T> {
 
 #[cfg(test)]
 mod tests {
+    use msmq::wire::TxSequenceId;
+
     use super::*;
-    use crate::mqqb::wire::TxSequenceId;
 
     #[test]
     fn a_new_session_names_no_acknowledged_message_as_predecessor() {

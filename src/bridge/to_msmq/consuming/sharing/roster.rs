@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use connector_api::QueueCounts;
+use msmq::Moment;
 
 use super::LEDGER_TIMEOUT;
 use crate::bridge::routes::sharing::{BridgeStatus, Conflict};
 use crate::bridge::tracking::deliveries::ledger::{Ledger, Presence, Role};
-use crate::mqqb::Moment;
 
 const HEARTBEAT: Duration = Duration::from_secs(30);
 /// A bridge that has missed two heartbeats is gone.

@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 
+use msmq::sequence::SequencePosition;
+use msmq::wire::{Guid, MessageId, TxSequenceId};
+
 use crate::bridge::to_msmq::consuming::consumer::MAX_BACKLOG_BYTES;
 use crate::bridge::tracking::deliveries::ledger::SentMessage;
-use crate::mqqb::sequence::SequencePosition;
-use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
 
 #[derive(Debug)]
 pub(super) struct Takeover {

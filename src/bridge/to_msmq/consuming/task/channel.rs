@@ -9,6 +9,8 @@ use connector_api::{Delivery, Fault, Inlet, InletError, QueueCounts};
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use msmq::Moment;
+use msmq::net::Stop;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
 
@@ -28,8 +30,6 @@ use crate::bridge::to_msmq::consuming::sharing::SharingAction;
 use crate::bridge::tracking::deliveries::Attempt;
 use crate::bridge::tracking::deliveries::tracker::DeliveryTracker;
 use crate::config::Destination;
-use crate::mqqb::Moment;
-use crate::net::Stop;
 use crate::telemetry::wait::Awaited;
 
 /// How long the broker may take to confirm the end of a channel.

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use connector_api::{Fault, Inlet, InletOptions};
 use futures_util::future::OptionFuture;
+use msmq::wire::MAX_PACKET_SIZE;
 
 use super::{ConsumerTask, RouteRun, Sharing, TakeoverSession};
 use crate::bridge::services::backoff::Backoff;
@@ -12,7 +13,6 @@ use crate::bridge::services::store_fault::{hung_disk, store_fault};
 use crate::bridge::to_msmq::consuming::consumer::TranslationJob;
 use crate::bridge::to_msmq::consuming::gate::{Conditions, Gate, GateOptions, History, Hold, Inspection};
 use crate::config::Destination;
-use crate::mqqb::wire::MAX_PACKET_SIZE;
 use crate::store::{QueueId, StoreError};
 
 impl ConsumerTask {

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use connector_api::Fault;
+use msmq::wire::{DeliveryMode, MessageId};
 use tokio::task::JoinHandle;
 
 use crate::bridge::encryption::protector::ProtectError;
@@ -11,7 +12,6 @@ use crate::bridge::to_msmq::consuming::consumer::PreparedMessage;
 use crate::bridge::to_msmq::preparing::{Frame, PreparedPacket};
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueueGuard;
 use crate::bridge::tracking::requests::PendingRequest;
-use crate::mqqb::wire::{DeliveryMode, MessageId};
 use crate::protected_packet::ProtectedPacket;
 use crate::telemetry::Kind;
 
@@ -104,11 +104,11 @@ pub(super) enum Batch {
 mod tests {
     use bytes::Bytes;
     use futures_util::FutureExt;
+    use msmq::wire::{Guid, QueueField, UserMessage};
     use tokio::sync::oneshot;
 
     use super::*;
     use crate::bridge::tracking::deliveries::tracker::EntryNumber;
-    use crate::mqqb::wire::{Guid, QueueField, UserMessage};
     use crate::store::QueueId;
 
     /// Adds a message, and returns the sender of its frame. Dropping that fails the signature.

@@ -1,6 +1,7 @@
+use msmq::sequence::{Epochs, SequenceNumbering};
+use msmq::wire::{DeliveryMode, Guid, QueueField, TransactionHeader, TxSequenceId};
+
 use super::*;
-use crate::mqqb::sequence::{Epochs, SequenceNumbering};
-use crate::mqqb::wire::{DeliveryMode, Guid, QueueField, TransactionHeader, TxSequenceId};
 
 struct Rig {
     transmitter: Transmitter,

@@ -2,13 +2,14 @@
 
 use std::collections::HashSet;
 
+use msmq::net::Peer;
+
 use super::ArrivalChecks;
 use super::failing::Failure;
 use crate::bridge::tracking::deliveries::tracker::SendOutcome;
 use crate::bridge::tracking::queues::outgoing::copies::SentCopy;
 use crate::bridge::tracking::queues::outgoing::inbox::{Answer, Verdict};
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
-use crate::net::Peer;
 use crate::store::{QueueId, StoreError};
 use crate::telemetry::warnings::NO_COPY;
 

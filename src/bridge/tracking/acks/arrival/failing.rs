@@ -1,6 +1,8 @@
 //! Turns copies in `sent:` into dead letters, unless their route keeps none.
 
 use futures_util::future::join_all;
+use msmq::net::Peer;
+use msmq::wire::{MessageClass, MessageId};
 
 use super::ArrivalChecks;
 use crate::bridge::routes::outgoing_marks::OutgoingMarks;
@@ -9,8 +11,6 @@ use crate::bridge::services::queue_names::{DEAD_LETTERS, FINAL_PREFIX};
 use crate::bridge::services::stored::read_id;
 use crate::bridge::tracking::acks::settlement::{KEPT, refusal_reason};
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
-use crate::mqqb::wire::{MessageClass, MessageId};
-use crate::net::Peer;
 use crate::store::{Position, QueueId, SetAside, Store, StoreError};
 
 const UNANSWERED: &str = "in doubt: the destination did not answer when it was sent, so its queue was probably missing \

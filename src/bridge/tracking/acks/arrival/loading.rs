@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use msmq::wire::UserHeader;
+
 use super::ArrivalChecks;
 use crate::bridge::routes::outgoing_marks::OutgoingMarks;
 use crate::bridge::services::stored::{read_id, read_user_flags};
 use crate::bridge::tracking::queues::outgoing::copies::{Copies, CopyState, SentCopy};
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
-use crate::mqqb::wire::UserHeader;
 use crate::store::{QueueId, StoreError, StoredMessage};
 
 /// The first rows of an outgoing queue that the last run may have sent: those in flight, and those being removed.

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
+use msmq::wire::{DirectName, Protocol, QueuePath};
 use tokio::sync::Notify;
 
 use crate::bridge::routes::admission::{ARRIVAL_ACKS, Admission};
@@ -28,7 +29,6 @@ use crate::bridge::tracking::queues::outgoing::copies::CopyState;
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::tracking::queues::system::SystemQueues;
 use crate::config::Acknowledge;
-use crate::mqqb::wire::{DirectName, Protocol, QueuePath};
 use crate::store::{Position, QueueId, StoreError};
 
 pub(crate) struct ArrivalChecks {

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use msmq::net::Stop;
+
 use super::failing::Failure;
 use super::{ArrivalChecks, warn_of_removal};
 use crate::bridge::routes::outgoing_marks::OutgoingMarks;
 use crate::bridge::services::stored::until_written;
 use crate::bridge::tracking::queues::outgoing::copies::Decided;
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
-use crate::net::Stop;
 use crate::store::{Position, QueueId, StoreError};
 
 const TICK: Duration = Duration::from_secs(1);

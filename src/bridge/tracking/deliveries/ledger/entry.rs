@@ -1,9 +1,9 @@
 //! The entries of a shared ledger, and their encoding. Bridges of different versions read each other's entries.
 
 use bytes::{Buf, BufMut, Bytes};
+use msmq::wire::{Guid, MessageId, TxSequenceId};
 
 use crate::bridge::tracking::deliveries::tracker::{EntryNumber, SendOutcome};
-use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
 
 const MAGIC: [u8; 4] = *b"mqbl";
 const VERSION: u8 = 1;

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use msmq::wire::Guid;
 use serde::{Deserialize, Serialize};
 
 use super::entry::{HEADER_BYTES, RECORD_BYTES};
 use super::{Entry, EntryKind};
-use crate::mqqb::wire::Guid;
 
 /// Covers the time stamp of the first record, which version 0.3 would take for one in use.
 const ZEROS: usize = 24;

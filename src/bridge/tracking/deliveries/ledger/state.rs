@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Bound;
 
+use msmq::wire::{Guid, MessageClass, MessageId, TxSequenceId};
+
 use super::{Change, Entry, EntryKind, Note, SentMessage};
 use crate::bridge::tracking::deliveries::tracker::SendOutcome;
-use crate::mqqb::wire::{Guid, MessageClass, MessageId, TxSequenceId};
 
 /// The number of records in memory. It exceeds the largest `from.prefetch`.
 pub(super) const MAX_RECORDS: usize = 70_000;

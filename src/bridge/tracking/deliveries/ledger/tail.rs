@@ -6,10 +6,10 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
+use msmq::wire::{Guid, MessageId};
 
 use super::state::MAX_RECORDS;
 use super::{Change, Entry, Note};
-use crate::mqqb::wire::{Guid, MessageId};
 
 /// Twice the default prefetch, which another bridge may have.
 const MIN_SETTLED: usize = 4096;

@@ -8,11 +8,11 @@
 use std::collections::BTreeSet;
 
 use connector_api::Receipt;
+use msmq::Moment;
+use msmq::wire::{Guid, MessageId};
 
 use super::{ChannelId, DeliveryTracker, EntryNumber, FingerprintIndex, RowState, TrackerEntry, fingerprint_key};
 use crate::bridge::tracking::deliveries::{DeliveryIdentity, Source};
-use crate::mqqb::Moment;
-use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::DeliveryRecord;
 
 /// What the records say about a delivery.

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use msmq::Moment;
+
 use super::{Action, ChannelId, DeliveryTracker, EntryNumber, RowState, TrackerEntry};
 use crate::bridge::tracking::deliveries::Source;
-use crate::mqqb::Moment;
 use crate::store::DeliveryRecord;
 
 /// How long an entry waits for a redelivery.

@@ -1,10 +1,11 @@
 //! The tracker's interface for the senders of outgoing queues: which rows may be sent, and how each one ended.
 
+use msmq::Moment;
+use msmq::wire::MessageId;
+
 use super::{Action, DeliveryTracker, RowState, TrackerEntry};
 use crate::bridge::tracking::deliveries::Source;
 use crate::bridge::tracking::deliveries::ledger::Change;
-use crate::mqqb::Moment;
-use crate::mqqb::wire::MessageId;
 use crate::store::{DeliveryRecord, Position, QueueId, RowKey};
 
 /// Whether a row may be sent. After `Pending` and `ListFirst`, [`Action::Wake`] signals when to ask again.

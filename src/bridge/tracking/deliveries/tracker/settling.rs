@@ -5,9 +5,10 @@
 //! therefore withheld until a round trip shows that the earlier settlements have reached the broker. That leaves one
 //! message in doubt when a connection fails, instead of a whole prefetch window.
 
+use msmq::Moment;
+
 use super::{Action, Channel, ChannelId, DeliveryTracker, EntryNumber, SendOutcome};
 use crate::bridge::tracking::deliveries::ledger::Change;
-use crate::mqqb::Moment;
 use crate::store::DeliveryRecord;
 
 const UNDELIVERED: &str = "it expired or was refused on its way to the MSMQ queue; see the log of mqbridge";

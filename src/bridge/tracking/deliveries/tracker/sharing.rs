@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
+use msmq::Moment;
+use msmq::wire::{Guid, MessageId, TxSequenceId};
+
 use super::{Action, ChannelId, DeliveryTracker, EntryNumber, RowState, SendOutcome, SendPermission, TrackerEntry};
 use crate::bridge::tracking::deliveries::Source;
 use crate::bridge::tracking::deliveries::ledger::{Change, Ledger, SentMessage};
-use crate::mqqb::Moment;
-use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
 use crate::store::{DeliveryRecord, QueueId, RowKey};
 
 /// The flags of a delivery record that other bridges need.

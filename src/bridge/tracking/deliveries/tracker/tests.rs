@@ -1,8 +1,9 @@
+use msmq::wire::Guid;
+
 use super::retention::{HISTORY, MAX_WAIT};
 use super::*;
 use crate::bridge::tracking::deliveries::DeliveryIdentity;
 use crate::bridge::tracking::deliveries::ledger::{Change, Entry as LedgerEntry, EntryKind, Ledger, sends};
-use crate::mqqb::wire::Guid;
 use crate::store::Position;
 
 const QUEUE: QueueId = QueueId(1);

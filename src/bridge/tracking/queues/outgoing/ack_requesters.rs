@@ -6,9 +6,9 @@ use std::num::NonZeroUsize;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
+use msmq::wire::FormatName;
 
 use crate::bridge::services::peers::network::network;
-use crate::mqqb::wire::FormatName;
 
 /// Remembers which peer last requested acknowledgments to each queue; they may be due long after the message arrived.
 /// Peers are identified by address, because a machine can claim any GUID.

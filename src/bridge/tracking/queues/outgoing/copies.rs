@@ -17,9 +17,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use foldhash::HashMap;
+use msmq::Moment;
+use msmq::wire::MessageId;
 
-use crate::mqqb::Moment;
-use crate::mqqb::wire::MessageId;
 use crate::store::Position;
 
 /// An unanswered request is followed by another after a tenth of the silence, within these limits.

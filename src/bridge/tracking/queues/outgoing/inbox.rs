@@ -2,12 +2,13 @@
 
 use std::sync::{MutexGuard, PoisonError};
 
-use super::queue::OutgoingQueue;
-use crate::bridge::routes::admission::{ARRIVAL_ACKS, is_private};
-use crate::mqqb::wire::{
+use msmq::net::{Peer, SettlementHandle};
+use msmq::wire::{
     FinalAckBody, FormatName, MessageClass, MessageId, OrderAckBody, TxSequenceId, UserKind, UserMessage,
 };
-use crate::net::{Peer, SettlementHandle};
+
+use super::queue::OutgoingQueue;
+use crate::bridge::routes::admission::{ARRIVAL_ACKS, is_private};
 
 /// An acknowledgment of transactional messages that the bridge sent.
 #[derive(Clone, Copy, Debug)]

@@ -14,6 +14,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use msmq::Moment;
+use msmq::sequence::SequenceNumbering;
+use msmq::wire::{FormatName, Guid, TransactionHeader, UserMessage};
 use tokio::sync::mpsc;
 
 use self::ack_requesters::AckRequesters;
@@ -26,9 +29,6 @@ use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::bridge::tracking::ids::rollback::EpochWatch;
 use crate::config::check_sendable;
-use crate::mqqb::Moment;
-use crate::mqqb::sequence::SequenceNumbering;
-use crate::mqqb::wire::{FormatName, Guid, TransactionHeader, UserMessage};
 use crate::store::{Position, QueueId, Reason, SetAside, StoreError, TransferItem};
 
 /// Yields each outgoing queue once, when it needs a sender task.

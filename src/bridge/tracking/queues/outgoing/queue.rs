@@ -5,6 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use msmq::Moment;
+use msmq::net::{Peer, SessionHandle};
+use msmq::sequence::{OutgoingSequence, SequenceNumbering};
+use msmq::wire::{FormatName, Guid, MessageId};
 use tokio::sync::Notify;
 
 use super::copies::Copies;
@@ -12,10 +16,6 @@ use super::inbox::PendingAcks;
 use super::stall::StallTimer;
 use super::state::{OutgoingState, State};
 use crate::bridge::services::reader_lock::ReaderLock;
-use crate::mqqb::Moment;
-use crate::mqqb::sequence::{OutgoingSequence, SequenceNumbering};
-use crate::mqqb::wire::{FormatName, Guid, MessageId};
-use crate::net::{Peer, SessionHandle};
 use crate::store::{QueueId, StoreError};
 use crate::telemetry::millis;
 

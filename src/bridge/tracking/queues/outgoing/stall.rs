@@ -7,9 +7,10 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use msmq::Moment;
+
 use super::OutgoingQueues;
 use super::queue::OutgoingQueue;
-use crate::mqqb::Moment;
 
 /// A working destination acknowledges within ten seconds (MS-MQQB 3.1.3.2).
 pub(crate) const MAX_ACK_DELAY: Duration = Duration::from_secs(15);

@@ -4,8 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use connector_api::Fault;
-
-use crate::net::Peer;
+use msmq::net::Peer;
 
 /// The connection state of an outgoing queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,6 +9,9 @@ mod object;
 
 use std::borrow::Cow;
 
+use namespaces::{Namespace, SERVICE_PREFIX};
+use object::{Object, encoded};
+
 use super::binary_xml::{BinaryWriter, Tag};
 use super::frame::Frame;
 use super::options::contract_namespace;
@@ -17,8 +20,6 @@ use crate::json_index::{JsonIndex, Value};
 use crate::xml::ARRAYS;
 use crate::xml::write::{SCHEMA_INSTANCE, SERIALIZATION, check_list, scalar_text, split_name};
 use crate::{BodyEncodeError, Lists};
-use namespaces::{Namespace, SERVICE_PREFIX};
-use object::{Object, encoded};
 
 pub(super) fn write(json: &str, options: &WcfOptions, lists: &Lists, frame: &mut Frame) -> Result<(), BodyEncodeError> {
     let index = JsonIndex::read(json)?;

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use connector_api::Address;
+use msmq::wire::{Guid, TxSequenceId};
 
 use crate::bridge::to_msmq::consuming::consumer::*;
 use crate::bridge::tracking::deliveries::ledger::{Change, Entry, EntryKind, Presence, SentMessage};
 use crate::bridge::tracking::deliveries::tracker::{self, SendOutcome};
-use crate::mqqb::wire::{Guid, TxSequenceId};
 use crate::store::DeliveryRecord;
 
 const BRIDGE: Guid = Guid::from_wire([1; 16]);

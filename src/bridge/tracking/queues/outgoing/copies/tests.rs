@@ -1,10 +1,10 @@
 use std::collections::{BTreeSet, VecDeque};
 
+use msmq::wire::Guid;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::mqqb::wire::Guid;
 
 fn at(seconds: u64) -> Moment {
     Moment::from_start(Duration::from_secs(seconds))
