@@ -76,13 +76,12 @@ add_toolchain_licences() {
 build_archive() {
     local tree=$stage/$name
     rm -rf "$tree"
-    mkdir -p "$tree"/{systemd,packaging/record,msmq,crates/msmq}
+    mkdir -p "$tree"/{systemd,packaging/record,crates/msmq}
     install --mode 0755 "$program" "$tree/mqbridge"
     cp -r "$stage"/{man,completions,THIRD-PARTY} "$tree"
     # Keep the repository's layout so that relative links work.
     cp -r CHANGELOG.md LICENSE-MIT LICENSE-APACHE docs config examples windows "$tree"
-    cp -r crates/msmq/README.md crates/msmq/examples "$tree/msmq"
-    cp crates/msmq/README.md "$tree/crates/msmq"
+    cp -r crates/msmq/README.md crates/msmq/examples "$tree/crates/msmq"
     cp -r packaging/compose.yaml packaging/compose packaging/kubernetes "$tree/packaging"
     cp packaging/README-packaged.md "$tree/README.md"
     cp packaging/mqbridge.service packaging/debian/mqbridge.toml "$tree/systemd"

@@ -92,7 +92,7 @@ $state mqbridge:mqbridge 700
 /usr/share/doc/mqbridge/docs/operations.md root:root 644
 /usr/share/doc/mqbridge/docs/status-page.png root:root 644
 /usr/share/doc/mqbridge/config/routes/orders.toml root:root 644
-/usr/share/doc/mqbridge/config/examples/minimal/mqbridge.toml root:root 644
+/usr/share/doc/mqbridge/config/examples/starter/mqbridge.toml root:root 644
 /usr/share/doc/mqbridge/config/grafana/mqbridge.json root:root 644
 /usr/share/doc/mqbridge/config/prometheus/alerts.yml root:root 644
 /usr/share/doc/mqbridge/config/prometheus/alerts.test.yml root:root 644

@@ -58,13 +58,9 @@ pub(crate) struct RemotePin(ControlClient);
 impl RemotePin {
     pub(crate) async fn acquire(socket: &Path) -> Result<Self, ControlError> {
         let mut conversation = ControlClient::begin(socket, &PinRequest::StorePin).await?;
-        match conversation.next().await {
-            Ok(ResponseLine::Begin(_)) => Ok(Self(conversation)),
-            Err(error) if error.is_unknown_request() => Err(ControlError::Refused(
-                "the running bridge is of an older version; restart or stop it first".to_owned(),
-            )),
-            Err(error) => Err(error),
-            Ok(_) => Err(conversation.unknown()),
+        match conversation.next().await? {
+            ResponseLine::Begin(_) => Ok(Self(conversation)),
+            _ => Err(conversation.unknown()),
         }
     }
 
@@ -112,6 +108,5 @@ mod tests {
         assert_eq!(release(r#"{"ok":{"held":true,"damaged":true}}"#).await, Ok(()));
         assert_eq!(release(r#"{"ok":{"held":false,"damaged":true}}"#).await, Err(PinLost::Damaged));
         assert_eq!(release(r#"{"ok":{"held":false,"damaged":false}}"#).await, Err(PinLost::Interrupted));
-        assert_eq!(release(r#"{"ok":{"held":false}}"#).await, Err(PinLost::Interrupted), "an older bridge");
     }
 }

@@ -124,6 +124,9 @@ pub enum ControlError {
         /// The socket path.
         socket: String,
     },
+    /// The bridge does not know the request.
+    #[error("the running bridge is older than this command, and has changed nothing; restart it")]
+    OlderBridge,
     /// The bridge responded with an error.
     #[error("{0}")]
     Refused(String),
@@ -131,13 +134,6 @@ pub enum ControlError {
 
 /// How every version begins its answer to a request that it does not know. This is part of the protocol.
 const UNKNOWN_REQUEST: &str = "not a request";
-
-impl ControlError {
-    /// Returns whether the bridge is of a version that lacks the request.
-    pub(crate) fn is_unknown_request(&self) -> bool {
-        matches!(self, Self::Refused(why) if why.starts_with(UNKNOWN_REQUEST))
-    }
-}
 
 /// An error in opening the control socket.
 #[derive(Debug, thiserror::Error)]
@@ -511,7 +507,10 @@ impl ControlClient {
         let mut answer: Value = serde_json::from_slice(&line).map_err(|_| unknown())?;
         let mut part = |key: &str| answer.get_mut(key).map(Value::take);
         if let Some(error) = part("error") {
-            return Err(ControlError::Refused(error.as_str().unwrap_or("no answer").to_owned()));
+            return Err(match error.as_str().unwrap_or("no answer") {
+                why if why.starts_with(UNKNOWN_REQUEST) => ControlError::OlderBridge,
+                why => ControlError::Refused(why.to_owned()),
+            });
         }
         None.or_else(|| part("begin").map(ResponseLine::Begin))
             .or_else(|| part("item").map(ResponseLine::Item))

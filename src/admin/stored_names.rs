@@ -27,7 +27,6 @@ pub(crate) async fn ask(socket: &Path) -> Result<StoredNames, ControlError> {
     let mut conversation = ControlClient::begin(socket, &NamesRequest::StoredNames).await?;
     match conversation.next().await {
         Ok(ResponseLine::End(names)) => serde_json::from_value(names).map_err(|_| conversation.unknown()),
-        Err(error) if error.is_unknown_request() => Err(conversation.unknown()),
         Err(error) => Err(error),
         Ok(_) => Err(conversation.unknown()),
     }

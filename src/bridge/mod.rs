@@ -36,7 +36,7 @@ pub use operator::queue_admin::{
     ReplayRequest, SetAsideMessage, SetAsideQueue,
 };
 pub(crate) use operator::queue_admin::{
-    FailureGroup, Filter, PeekDetail, PeekedMessage, ReadableBody, RoutedRecord, Selector, Summary, preview,
+    FailureGroup, PeekDetail, PeekedMessage, ReadableBody, RoutedRecord, Selector, Summary, preview,
 };
 pub(crate) use operator::status::RouteModes;
 pub(crate) use operator::status::balances::Discards;

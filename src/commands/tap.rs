@@ -47,8 +47,6 @@ pub(super) struct TapArgs {
 enum TapError {
     #[error(transparent)]
     Ask(#[from] ControlError),
-    #[error("the running bridge is an older version that can't be tapped; restart it")]
-    OlderBridge,
     #[error("the connection to the bridge has ended: {0}")]
     CutOff(io::Error),
     #[error("the bridge has stopped after {shown} of {}", counted(*.wanted, "message"))]
@@ -73,12 +71,7 @@ pub(super) async fn run(args: &TapArgs, context: &mut CommandContext<'_>) -> Exi
 async fn follow(args: &TapArgs, socket: &Path, context: &mut CommandContext<'_>) -> Result<(), TapError> {
     let mut bridge =
         ControlClient::begin(socket, &TapRequest::Tap { route: args.route.clone(), bodies: args.body }).await?;
-    match bridge.next().await {
-        Ok(ResponseLine::Begin(_)) => {}
-        Ok(_) => return Err(bridge.unknown().into()),
-        Err(error) if error.is_unknown_request() => return Err(TapError::OlderBridge),
-        Err(error) => return Err(error.into()),
-    }
+    let ResponseLine::Begin(_) = bridge.next().await? else { return Err(bridge.unknown().into()) };
     let CommandContext { out, err, .. } = context;
     let subject = args.route.as_ref().map_or_else(|| "all routes".to_owned(), |route| format!("route {route}"));
     let _ = writeln!(err, "tapping {subject}, {} bodies", if args.body { "with" } else { "without" });

@@ -8,24 +8,15 @@ use super::raw::Section;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LogOptions {
-    pub(crate) style: LogStyle,
     /// The interval of the line that shows that the bridge is alive.
     pub(crate) heartbeat: Duration,
     /// The routes that have their own `log_level`.
     pub(crate) routes: BTreeMap<String, LogLevel>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LogStyle {
-    /// The sentence comes before the fields. Idle routes and repeated warnings are left out.
-    Readable,
-    /// The sentence comes last, every route is summarised, and every warning is logged.
-    Classic,
-}
-
 impl Default for LogOptions {
     fn default() -> Self {
-        Self { style: LogStyle::Readable, heartbeat: Duration::from_mins(5), routes: BTreeMap::new() }
+        Self { heartbeat: Duration::from_mins(5), routes: BTreeMap::new() }
     }
 }
 
@@ -33,18 +24,13 @@ impl LogOptions {
     /// Reads the keys of `[log]`. The caller finishes the section.
     pub(super) fn read(section: &Section<'_>) -> Self {
         let default = Self::default();
-        let style = section.choice("style", &[("readable", LogStyle::Readable), ("classic", LogStyle::Classic)]);
         let heartbeat = section.time("heartbeat", Duration::from_secs(1)..=Duration::from_hours(24));
-        Self {
-            style: style.map_or(default.style, |style| style.value),
-            heartbeat: heartbeat.map_or(default.heartbeat, |heartbeat| heartbeat.value),
-            routes: default.routes,
-        }
+        Self { heartbeat: heartbeat.map_or(default.heartbeat, |heartbeat| heartbeat.value), routes: default.routes }
     }
 
     /// Returns the keys of `[log]`, and whether each differs from its default.
-    pub(super) fn changed_keys(&self) -> [(&'static str, bool); 2] {
+    pub(super) fn changed_keys(&self) -> [(&'static str, bool); 1] {
         let default = Self::default();
-        [("log.style", self.style != default.style), ("log.heartbeat", self.heartbeat != default.heartbeat)]
+        [("log.heartbeat", self.heartbeat != default.heartbeat)]
     }
 }

@@ -79,7 +79,7 @@ pub use files::{FileUse, NamedFile, private_key, read_trust};
 pub(crate) use foreign::{ForeignComputer, ForeignComputers};
 pub use framework::{Framework, Unpack};
 pub(crate) use ledger::{LEDGER_BYTES, unopened_ledger};
-pub(crate) use log_options::{LogOptions, LogStyle};
+pub(crate) use log_options::LogOptions;
 use machines::section::Machines;
 use msmq::wire::FormatName;
 pub(crate) use priority::PriorityRule;

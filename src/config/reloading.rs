@@ -105,7 +105,7 @@ impl Options {
             foreign: _,
             refused_quota,
             key_cache_memory,
-            log: LogOptions { style: _, heartbeat: _, routes: _ },
+            log: LogOptions { heartbeat: _, routes: _ },
         } = &mut next;
         let mut waiting = Waiting::default();
         waiting.keep("store.refused_quota", refused_quota, &self.refused_quota);
@@ -118,11 +118,10 @@ impl Options {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::LogStyle;
 
     #[test]
     fn an_option_that_needs_a_restart_keeps_its_value_and_is_reported_each_time() {
-        let log = LogOptions { style: LogStyle::Classic, ..LogOptions::default() };
+        let log = LogOptions { heartbeat: std::time::Duration::from_secs(1), ..LogOptions::default() };
         let next = Options { refused_quota: Some(1), log: log.clone(), ..Options::default() };
         let mut running = Options::default();
         for _ in 0..2 {

@@ -11,7 +11,7 @@ use std::{fs, io};
 use rustix::fs::fstat;
 use tracing::Level;
 
-use super::line::{Layout, LogLine, Value};
+use super::line::{LogLine, Value};
 
 /// The path of the journal's socket.
 pub const SOCKET: &str = "/run/systemd/journal/socket";
@@ -59,9 +59,9 @@ pub(super) fn is_there(path: &Path) -> bool {
 }
 
 /// Encodes a log line for the journal, which adds the time stamp itself.
-pub(super) fn datagram(line: &LogLine, layout: Layout) -> Vec<u8> {
+pub(super) fn datagram(line: &LogLine) -> Vec<u8> {
     let mut out = Vec::with_capacity(512);
-    put(&mut out, "MESSAGE", &line.journal_text(layout));
+    put(&mut out, "MESSAGE", &line.journal_text());
     put(&mut out, "PRIORITY", priority(line.level));
     put(&mut out, "SYSLOG_IDENTIFIER", IDENTIFIER);
     put(&mut out, &name("event"), &line.event);

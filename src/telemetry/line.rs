@@ -35,8 +35,6 @@ pub(super) enum Layout {
     Plain,
     /// The same for a terminal.
     Coloured,
-    /// Time, level, event, fields, sentence.
-    Classic,
 }
 
 /// One line of the log.
@@ -96,31 +94,23 @@ impl LogLine {
     }
 
     /// Renders the text for the journal, which shows the time itself.
-    pub(super) fn journal_text(&self, layout: Layout) -> String {
+    pub(super) fn journal_text(&self) -> String {
         let mut out = String::with_capacity(256);
-        let written = match layout {
-            Layout::Classic => self.write_classic(&mut out),
-            Layout::Plain | Layout::Coloured => {
-                out.extend([self.level.as_str(), " "]);
-                self.write_sentence(&mut out).and_then(|()| self.write_event(&mut out))
-            }
-        };
+        out.extend([self.level.as_str(), " "]);
+        let written = self.write_sentence(&mut out).and_then(|()| self.write_event(&mut out));
         debug_assert!(written.is_ok(), "writing to a String cannot fail");
         out
     }
 
     fn write_text(&self, out: &mut String, layout: Layout, now: Timestamp) -> fmt::Result {
         let [colour, dim, reset] = match (layout, self.level) {
-            (Layout::Classic | Layout::Plain, _) => [""; 3],
+            (Layout::Plain, _) => [""; 3],
             (Layout::Coloured, Level::ERROR) => [RED, DIM, RESET],
             (Layout::Coloured, Level::WARN) => [YELLOW, DIM, RESET],
             (Layout::Coloured, Level::INFO) => [GREEN, DIM, RESET],
             (Layout::Coloured, _) => [DIM, DIM, RESET],
         };
         write!(out, "{dim}{}{reset} {colour}{:>5}{reset} ", Millis(now), self.level.as_str())?;
-        if layout == Layout::Classic {
-            return self.write_classic(out);
-        }
         self.write_sentence(out)?;
         out.push_str(dim);
         self.write_event(out)?;
@@ -143,17 +133,6 @@ impl LogLine {
         let is_problem = self.event.starts_with(PROBLEM_EVENTS);
         let is_in_sentence = |name: &str| is_problem && PARTS_OF_SENTENCE.contains(&name);
         write_fields(out, self.fields.iter().filter(|(name, _)| !is_in_sentence(name)))
-    }
-
-    /// `message_refused route=orders reason="no such queue"  message refused`
-    fn write_classic(&self, out: &mut String) -> fmt::Result {
-        write_plain(out, &self.event)?;
-        write_fields(out, self.fields.iter())?;
-        if !self.message.is_empty() {
-            out.push_str("  ");
-            write_plain(out, &self.message)?;
-        }
-        Ok(())
     }
 
     fn write_json(&self, out: &mut String, now: Timestamp) -> fmt::Result {

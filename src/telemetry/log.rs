@@ -12,8 +12,6 @@
 //! {"ts":"2026-11-30T06:22:23.123Z","level":"warn","event":"message_refused","route":"orders",…,"message":"refused a message"}
 //! ```
 //!
-//! Until [`LogHandle::apply`] is called, the log has `[log] style = "classic"`, which puts the sentence last.
-//!
 //! `event` is the stable name of what happened. Lines without one come from libraries: they are named after their
 //! target, are logged only from WARN up unless the level is `debug` or `trace`, and keep only the fields that cannot
 //! hold a message or a password. Control characters in values are escaped, so that no peer can forge a line, and values
@@ -26,7 +24,7 @@
 //! others are counted. The count follows as one line with `suppressed` once the ten seconds are over and anything else
 //! is logged or [`LogHandle::settle`] is called. The same applies to the INFO lines that a peer can trigger at will:
 //! sessions being opened and closed. Other INFO lines are state changes or summaries, and are not limited. Neither are
-//! DEBUG lines, nor the lines that open and close problems. In the readable style, a warning that each retry repeats is
+//! DEBUG lines, nor the lines that open and close problems. A warning that each retry repeats is
 //! logged once, unless the level is `debug`.
 //!
 //! Some events are the only record of a message. The line with their count also lists the ids, as `message_ids`.
@@ -56,7 +54,7 @@ use super::route_levels::{RouteLevels, Subject};
 use super::sink::BackgroundSink;
 pub use super::sink::{Record, Sink};
 use super::warnings;
-use crate::config::{Config, LogConfig, LogFormat, LogLevel, LogStyle, Options};
+use crate::config::{Config, LogConfig, LogFormat, LogLevel, Options};
 
 /// Why the log can't be started.
 #[derive(Debug, thiserror::Error)]
@@ -83,8 +81,8 @@ pub fn init(config: &LogConfig, quiet: &'static [&'static str], journal: &Path) 
     // If the socket cannot be created, fall back to stderr.
     let journal = (format == LogFormat::Journald).then(|| Journal::at(journal).ok()).flatten();
     let sink = BackgroundSink::start(io::stderr(), journal).map_err(LogError::Thread)?;
-    let readable = if wants_colour() { Layout::Coloured } else { Layout::Plain };
-    let (layer, handle) = layer_with(LogConfig { format, ..*config }, quiet, readable, sink, Timestamp::now);
+    let layout = if wants_colour() { Layout::Coloured } else { Layout::Plain };
+    let (layer, handle) = layer_with(LogConfig { format, ..*config }, quiet, layout, sink, Timestamp::now);
     let subscriber = tracing_subscriber::registry().with(layer);
     tracing::subscriber::set_global_default(subscriber).map_err(|_| LogError::AlreadyStarted)?;
     Ok(handle)
@@ -114,14 +112,14 @@ pub fn layer(
 fn layer_with(
     config: LogConfig,
     quiet: &'static [&'static str],
-    readable: Layout,
+    layout: Layout,
     sink: impl Sink + 'static,
     clock: impl Fn() -> Timestamp + Send + Sync + 'static,
 ) -> (LogLayer, LogHandle) {
     let log = Arc::new(Log {
         format: config.format,
-        readable,
-        rules: RwLock::new(Rules { style: LogStyle::Classic, routes: None, most_verbose: LogLevel::Warn }.into()),
+        layout,
+        rules: RwLock::new(Rules::new(None).into()),
         repeats: Mutex::default(),
         level: AtomicU8::new(rank(config.level)),
         quiet,
@@ -139,14 +137,10 @@ fn layer_with(
 pub struct LogHandle(Arc<Log>);
 
 impl LogHandle {
-    /// Applies `[log] style` and the levels of the routes, starting with the next line.
+    /// Applies the levels of the routes, starting with the next line.
     pub fn apply(&self, config: &Config, options: &Options) {
-        let (style, routes) = (options.log.style, RouteLevels::of(config, &options.log));
-        // A loss raises its alert even if the level hides its warning.
-        let of_style = if style == LogStyle::Readable { LogLevel::Info } else { LogLevel::Warn };
-        let most_verbose =
-            routes.as_ref().and_then(RouteLevels::most_verbose).map_or(of_style, |own| own.max(of_style));
-        *self.0.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(Rules { style, routes, most_verbose });
+        let rules = Rules::new(RouteLevels::of(config, &options.log));
+        *self.0.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
         self.0.repeats().set_routes(config.routes.len() + config.return_routes.len());
         tracing::callsite::rebuild_interest_cache();
     }
@@ -236,16 +230,15 @@ impl<S: Subscriber> Layer<S> for LogLayer {
             None => general,
         };
         let is_shown = *metadata.level() <= level_of(level);
-        let is_readable = rules.style == LogStyle::Readable;
         if !is_shown && *metadata.level() > Level::INFO {
             return;
         }
         let mut line = LogLine::of(event, is_ours(metadata));
         warnings::add_remedy(&mut line);
         let is_wanted = if is_shown {
-            !is_readable || level >= LogLevel::Debug || !self.0.leaves_out(&mut line)
+            level >= LogLevel::Debug || !self.0.leaves_out(&mut line)
         } else {
-            is_readable && AT_EVERY_LEVEL.contains(&line.event.as_str())
+            AT_EVERY_LEVEL.contains(&line.event.as_str())
         };
         if is_wanted {
             self.0.put(&line);
@@ -260,16 +253,22 @@ impl<S: Subscriber> Layer<S> for LogLayer {
 
 /// What a reload can change, besides the level.
 struct Rules {
-    style: LogStyle,
     routes: Option<RouteLevels>,
     /// Lines up to this level may be logged even if the general level excludes them.
     most_verbose: LogLevel,
 }
 
+impl Rules {
+    fn new(routes: Option<RouteLevels>) -> Self {
+        // A loss raises its alert even if the level hides its warning, and some INFO lines appear at every level.
+        let own = routes.as_ref().and_then(RouteLevels::most_verbose);
+        Self { routes, most_verbose: own.map_or(LogLevel::Info, |own| own.max(LogLevel::Info)) }
+    }
+}
+
 struct Log {
     format: LogFormat,
-    /// The layout of the readable style.
-    readable: Layout,
+    layout: Layout,
     rules: RwLock<Arc<Rules>>,
     repeats: Mutex<Repeats>,
     level: AtomicU8,
@@ -304,7 +303,7 @@ impl Log {
         !self.quiet.iter().any(is_quiet) && (*metadata.level() <= Level::WARN || level >= LogLevel::Debug)
     }
 
-    /// Whether the readable style does without this line.
+    /// Whether the line only repeats an earlier one, or is summed up in a later one.
     fn leaves_out(&self, line: &mut LogLine) -> bool {
         let mut repeats = self.repeats();
         (self.format != LogFormat::Json && repeats.sum_up_start(line)) || repeats.is_repeat(line, (self.clock)())
@@ -381,9 +380,8 @@ impl Log {
     }
 
     fn record(&self, line: &LogLine, now: Timestamp) -> Record {
-        let layout = if self.rules().style == LogStyle::Classic { Layout::Classic } else { self.readable };
-        let datagram = (self.format == LogFormat::Journald).then(|| journal::datagram(line, layout));
-        Record { line: line.render(self.format, layout, now), datagram }
+        let datagram = (self.format == LogFormat::Journald).then(|| journal::datagram(line));
+        Record { line: line.render(self.format, self.layout, now), datagram }
     }
 
     fn rules(&self) -> Arc<Rules> {

@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::source::{self, Search, SourceFile};
 
 /// The files that may search the text of an error.
-const ADAPTERS: [&str; 16] = [
+const ADAPTERS: [&str; 15] = [
     // Brokers use one code for several causes.
     "connectors/amqp091/src/channels.rs",
     "connectors/amqp091/src/entity_checks.rs",
@@ -21,7 +21,6 @@ const ADAPTERS: [&str; 16] = [
     "src/store/engine_errors.rs",
     // The answers of a bridge of an older version.
     "src/admin/socket.rs",
-    "src/bridge/operator/status/problems/older_report.rs",
     // These search for no wording of ours: for an operator's words, a label, numbers, and the name of a queue.
     "src/bridge/operator/queue_admin/filter.rs",
     "src/bridge/operator/queue_admin/set_aside.rs",

@@ -48,48 +48,9 @@ fn every_page_is_in_the_summary_once() {
     let summary = MarkdownPage::read(Path::new("docs/SUMMARY.md"));
     let listed: Vec<PathBuf> = summary.links().iter().map(|(_, file)| beside(&summary.path, file)).collect();
     let there: BTreeSet<PathBuf> =
-        pages::book_files().into_iter().filter(|file| !file.ends_with("SUMMARY.md") && !has_moved(file)).collect();
+        pages::book_files().into_iter().filter(|file| !file.ends_with("SUMMARY.md")).collect();
     assert_eq!(listed.iter().cloned().collect::<BTreeSet<_>>(), there);
     assert_eq!(listed.len(), there.len(), "a page is listed twice");
-}
-
-/// The alerts, messages and scripts of released versions lead to these addresses.
-#[test]
-fn released_addresses_still_exist() {
-    let alerts = "clockskew connectorblocked connectordown deadletters directorydown down duplicatequeuemanager \
-                  finalacksowedrising messagesfornoroute messagesheld messagesrefused messagessetaside messageswait notready \
-                  outofsequence queuenearlyfull reloadfailed restarts routenotready sessionsnearlimit signaturefailures \
-                  statevolumelow statevolumenearlyfull storefailing storenearlyfull";
-    let of_alerts =
-        alerts.split(' ').flat_map(|it| ["operations", "monitoring"].map(|page| format!("{page}.md#mqbridge{it}")));
-    let others = "active-directory.md alerting.md bodies.md calling.md cluster.md command-line.md encryption.md events.md \
-                  concepts.md#withheld-acknowledgments frameworks.md guarantees.md#message-ids jms-brokers.md management.md \
-                  guarantees.md#transactional-messages migrating.md performance.md pilot.md#capture-and-report \
-                  pilot.md#pulling pilot.md#signed-and-encrypted-messages pulling.md#a-standby pulling.md#rehearse-a-route \
-                  security.md security-modes.md sending.md#message-ids service-bus.md signatures.md spec-notes.md \
-                  transactional.md troubleshooting.md#messages-are-out-of-order troubleshooting.md#messages-expire \
-                  troubleshooting.md#nothing-arrives troubleshooting.md#on-the-side-of-rabbitmq troubleshooting.md#refused \
-                  troubleshooting.md#replies-dont-come-back windows.md#the-network";
-    for link in of_alerts.chain(others.split(' ').map(str::to_owned)) {
-        let (file, anchor) = link.split_once('#').unwrap_or((&link, ""));
-        let page = MarkdownPage::read(&Path::new("docs").join(file));
-        assert!(anchor.is_empty() || page.anchors().contains(anchor), "{link}");
-    }
-}
-
-#[test]
-fn no_page_leads_to_one_that_has_moved() {
-    for page in pages::all() {
-        for (line, link) in page.links().into_iter().filter(|(_, link)| !link.contains("://")) {
-            let target = beside(&page.path, link.split('#').next().unwrap());
-            assert!(!has_moved(&target), "{}:{line}: {link}", page.name());
-        }
-    }
-}
-
-/// Returns whether the page only keeps an old address working.
-fn has_moved(file: &Path) -> bool {
-    std::fs::read_to_string(file).is_ok_and(|text| text.starts_with("# This page has moved\n"))
 }
 
 /// Resolves a path relative to `page`.

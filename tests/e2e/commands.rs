@@ -65,10 +65,7 @@ fn status_reads_older_and_newer_bridges_and_prints_no_control_characters() {
         "connectors": [{ "name": "rabbit", "state": "blocked", "reason": forged, "attempt": 0 }]
     });
     let older = status_text(&answer);
-    let problems = format!(
-        "problem: connector rabbit is blocked: {escaped}\n  -> free memory or disk on the broker\nproblem: 2 failed messages that the bridge could not deliver\n"
-    );
-    assert!(older.starts_with(&problems), "{older}");
+    assert!(older.starts_with("bridge01 (") && older.contains(escaped), "{older}");
 
     answer["problems"] = json!([{ "kind": "not-known-yet", "text": forged, "remedy": forged, "more": 1 }]);
     let newer = status_text(&answer);

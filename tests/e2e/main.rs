@@ -20,7 +20,6 @@ mod drill;
 mod encryption;
 mod first_steps;
 mod foreign_computers;
-mod former_sites;
 mod frameworks;
 mod full_disk;
 mod full_queue;

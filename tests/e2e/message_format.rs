@@ -13,7 +13,8 @@ use testkit::SharedBroker;
 use crate::harness::broker::{QueueConsumer, unique};
 use crate::harness::process::route;
 use crate::harness::sender::{deliver, message, now, runtime, source};
-use crate::harness::setup::Setup;
+use crate::harness::setup::{Builder, Setup};
+use crate::harness::virtual_host::VirtualHost;
 
 pub(crate) fn python() -> String {
     std::env::var("MQBRIDGE_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned())
@@ -238,4 +239,18 @@ fn an_oversized_extension_is_omitted_or_set_aside_as_configured() {
     let status = crate::harness::process::status(&setup);
     let dead = status["queues"].as_array().unwrap().iter().find(|queue| queue["kind"] == "dead-letter").unwrap();
     assert_eq!(dead["messages"], 1);
+}
+
+#[test]
+fn double_braces_keep_the_text_of_a_placeholder_in_a_header() {
+    let host = VirtualHost::new();
+    let runtime = runtime();
+    let consumer = runtime.block_on(QueueConsumer::declare(&host.uri(), "orders"));
+    let to = r#"headers = { template = "/{{queue}}/{{body_class}}", json = '{"a":{"b":"{queue}"}}' }"#;
+    let setup = Builder::with_broker(&host.uri()).route("orders", &route("orders", "orders", "k", "", to)).build();
+    let bridge = setup.spawn();
+    deliver(bridge.address, &[message("orders", 1)]);
+    let received = runtime.block_on(consumer.receive(1)).remove(0);
+    assert_eq!(received.text("template").unwrap(), "/{queue}/{body_class}");
+    assert_eq!(received.text("json").unwrap(), r#"{"a":{"b":"orders"}}"#);
 }

@@ -3,6 +3,7 @@
 //! Signatures are made and verified here, from MS-MQMQ 2.5, without the bridge's code for that.
 
 mod generate;
+mod renewal;
 mod specification;
 
 use std::fs;

@@ -354,10 +354,6 @@ async fn twice(running: &RunningBridge, machine: &FakeQueueManager) {
 fn of_the_process() -> Vec<Value> {
     let mut lines = Vec::new();
     let setup = SystemdService::new("shutdown_timeout = \"1s\"\n[http]\nlisten = \"127.0.0.1:0\"\n");
-    // Only the classic style summarises a route that has no traffic.
-    let file = setup.path().join("mqbridge.toml");
-    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace("[log]", "[log]\nstyle = \"classic\""))
-        .unwrap();
     let mut process = setup.start(&[("NOTIFY_SOCKET", "/nonexistent/notify")]);
     process.wait_for_event("notify_failed");
     process.wait_for_events("listening", 2);
@@ -376,14 +372,11 @@ fn of_the_process() -> Vec<Value> {
     process.wait_for_event("message_refused");
     process.signal("HUP");
     process.wait_for_event("config_reloaded");
-    process.wait_for_event("route_summary");
-    let (before, asked) = (process.count("route_summary"), std::time::Instant::now());
+    let orders = nowhere.replace("nowhere", "orders");
+    std::process::Command::new(env!("CARGO_BIN_EXE_mqbridge")).args(&send[..4]).arg(orders).output().unwrap();
     process.signal("TERM");
     assert!(process.wait().success());
-    process.wait_for_events("route_summary", before + 1);
-    // Allow for a summary written just after the count, and one for every ten seconds that the shutdown takes.
-    let most = before + 2 + usize::try_from(asked.elapsed().as_secs() / 10).unwrap();
-    assert!(process.count("route_summary") <= most, "{} and no more than {most}", process.count("route_summary"));
+    process.wait_for_event("route_summary");
     // The final summary repeats this event only if there are new refusals.
     assert_eq!(process.wait_for_events("refusals_without_route", 1).len(), 1);
     lines.extend(process.log());

@@ -33,15 +33,6 @@ fn the_sentence_comes_first_in_text_and_in_the_journal() {
 }
 
 #[test]
-fn the_classic_style_has_the_sentence_last_and_every_warning() {
-    let (_setup, log) = configured("style = 'classic'");
-    fail("orders", "no exchange");
-    fail("orders", "no exchange");
-    let line = "WARN outlet_failed route=orders reason=\"no exchange\"  the broker closed the channel\n";
-    assert_eq!(log.with(line).len(), 2, "{:?}", log.lines());
-}
-
-#[test]
 fn a_name_in_a_sentence_cannot_imitate_the_fields() {
     let (_setup, log) = configured("");
     tracing::warn!(event = "problem_opened", problem = 1, "no route has the queue {}", "a   event=problem_closed");

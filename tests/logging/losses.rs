@@ -19,8 +19,8 @@ fn alerts(keys: &str, warn: impl FnOnce()) -> Vec<String> {
 }
 
 #[test]
-fn a_loss_raises_its_alert_at_every_level_and_in_both_styles() {
-    for keys in ["", "level = 'error'", "level = 'error'\nstyle = 'classic'"] {
+fn a_loss_raises_its_alert_at_every_level() {
+    for keys in ["", "level = 'error'"] {
         for (event, alert) in [
             ("delivery_unreadable", "message_lost"),
             ("message_not_delivered", "message_lost"),

@@ -213,26 +213,11 @@ async fn only_a_route_with_traffic_is_summarised() {
     assert_eq!(events(&log, "route_summary"), busy);
 }
 
-#[tokio::test]
-async fn the_classic_style_summarises_and_reports_every_route() {
-    let setup = setup(11, "style = 'classic'");
-    let log = ThreadLog::of(setup.path());
-    let _running = setup.start().await;
-    for round in 1..=2 {
-        log.pass(&setup, 10).await;
-        until("the summaries", || events(&log, "route_summary").len() >= round * 11).await;
-    }
-    assert_eq!(events(&log, "route_forwarding").len(), 11);
-}
-
 #[test]
-fn only_the_readable_text_sums_up_what_many_routes_create_at_the_start() {
-    for (routes, keys, is_summed_up) in [
-        (11, "format = 'text'", true),
-        (10, "format = 'text'", false),
-        (11, "format = 'text'\nstyle = 'classic'", false),
-        (11, "format = 'json'", false),
-    ] {
+fn only_the_text_sums_up_what_many_routes_create_at_the_start() {
+    for (routes, keys, is_summed_up) in
+        [(11, "format = 'text'", true), (10, "format = 'text'", false), (11, "format = 'json'", false)]
+    {
         let setup = setup(routes, "");
         setup.edit("format = 'json'", keys);
         let log = ThreadLog::of(setup.path());

@@ -129,7 +129,10 @@ fn the_journal_is_written_to_only_where_stderr_is_read_by_it_or_the_configuratio
         ("text", Some("this")),
     ] {
         let text = run(folder.path(), format, stream);
-        assert!(text.contains("Z  WARN message_refused route=orders"), "{format} {stream:?}: {text}");
+        assert!(
+            text.contains("Z  WARN route orders: refused a message  event=message_refused route=orders"),
+            "{format} {stream:?}: {text}"
+        );
         assert!(receive(&journal).is_none(), "{format} {stream:?}");
     }
     let text = run(folder.path(), "json", Some("this"));
@@ -147,5 +150,5 @@ fn without_the_journal_lines_are_on_stderr() {
     journal_at(&folder.path().join("socket")).shutdown(std::net::Shutdown::Both).unwrap();
     let text = run(folder.path(), "journald", Some("this"));
     assert_eq!(text.lines().count(), 4, "{text}");
-    assert!(text.contains("Z  WARN message_refused route=orders"), "{text}");
+    assert!(text.contains("Z  WARN route orders: refused a message  event=message_refused route=orders"), "{text}");
 }

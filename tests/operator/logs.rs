@@ -109,10 +109,11 @@ fn text_is_one_readable_line() {
     assert_eq!(
         lines,
         [
-            "2026-11-30T06:22:23.123Z  WARN message_refused route=orders class=NACK_BAD_DST_Q queue=private$\\orders attempt=3 \
-         elapsed_ms=1.5 reason=\"no such queue\" redelivered=false label=\"\"  refused a message",
-            "2026-11-30T06:22:23.123Z  INFO started",
-            "2026-11-30T06:22:23.123Z ERROR store_failed answer=\"a=b\" path=\"C:\\a \\\"b\\\"\"  the store failed",
+            "2026-11-30T06:22:23.123Z  WARN route orders: refused a message  event=message_refused route=orders \
+             class=NACK_BAD_DST_Q queue=private$\\orders attempt=3 elapsed_ms=1.5 reason=\"no such queue\" \
+             redelivered=false label=\"\"",
+            "2026-11-30T06:22:23.123Z  INFO   event=started",
+            "2026-11-30T06:22:23.123Z ERROR the store failed  event=store_failed answer=\"a=b\" path=\"C:\\a \\\"b\\\"\"",
         ]
     );
 }
@@ -128,7 +129,7 @@ fn backslashes_are_not_doubled_and_values_are_delimited() {
         ("two\nlines", r#""two\nlines""#),
     ] {
         let lines = TestLog::text().lines(|| tracing::warn!(event = "x", reason = value));
-        assert_eq!(lines, [format!("2026-11-30T06:22:23.123Z  WARN x reason={shown}")]);
+        assert_eq!(lines, [format!("2026-11-30T06:22:23.123Z  WARN   event=x reason={shown}")]);
     }
 }
 
@@ -229,17 +230,17 @@ fn libraries_log_only_problems_and_never_message_contents() {
         tracing::trace!(target: "lapin", command = ?"s3cret", "frame");
         tracing::debug!(event = "ours", reason = "y");
     };
-    let warning = "2026-11-30T06:22:23.123Z  WARN lapin::returned error=\"x y\" channel=7  returned";
+    let warning = "2026-11-30T06:22:23.123Z  WARN returned  event=lapin::returned error=\"x y\" channel=7";
     assert_eq!(log.lines(speak), [warning]);
     log.set_level(LogLevel::Trace);
     assert_eq!(
         log.lines(speak),
         [
             warning,
-            "2026-11-30T06:22:23.123Z  INFO lapin  connected",
-            "2026-11-30T06:22:23.123Z DEBUG lapin  start-ok",
-            "2026-11-30T06:22:23.123Z TRACE lapin  frame",
-            "2026-11-30T06:22:23.123Z DEBUG ours reason=y",
+            "2026-11-30T06:22:23.123Z  INFO connected  event=lapin",
+            "2026-11-30T06:22:23.123Z DEBUG start-ok  event=lapin",
+            "2026-11-30T06:22:23.123Z TRACE frame  event=lapin",
+            "2026-11-30T06:22:23.123Z DEBUG   event=ours reason=y",
         ]
     );
 }
@@ -282,9 +283,9 @@ fn repeats_are_counted_by_event_and_route() {
     assert_eq!(
         lines,
         [
-            "2026-11-30T06:22:33.123Z  WARN message_refused route=orders suppressed=16  similar lines were suppressed",
-            "2026-11-30T06:22:33.123Z  WARN message_refused route=prices suppressed=15  similar lines were suppressed",
-            "2026-11-30T06:22:33.123Z  WARN message_refused route=orders  refused a message",
+            "2026-11-30T06:22:33.123Z  WARN route orders: similar lines were suppressed  event=message_refused route=orders suppressed=16",
+            "2026-11-30T06:22:33.123Z  WARN route prices: similar lines were suppressed  event=message_refused route=prices suppressed=15",
+            "2026-11-30T06:22:33.123Z  WARN route orders: refused a message  event=message_refused route=orders",
         ]
     );
     // A window with no suppressed lines ends without a summary.
@@ -402,13 +403,19 @@ fn session_events_are_rate_limited_and_hide_no_warning() {
         tracing::warn!(event = "session_closed", peer = %"10.1.2.3:4");
     });
     assert_eq!(lines.len(), 5, "{lines:?}");
-    assert!(lines[4].contains(" WARN session_closed"), "{lines:?}");
+    assert!(lines[4].contains(" WARN   event=session_closed"), "{lines:?}");
     log.pass(SignedDuration::from_secs(10));
     log.handle.settle();
     let counted = log.taken();
     assert_eq!(counted.len(), 2, "{counted:?}");
-    assert!(counted[0].contains(" INFO session_closed suppressed=48"), "{counted:?}");
-    assert!(counted[1].contains(" INFO session_opened suppressed=48"), "{counted:?}");
+    assert!(
+        counted[0].contains(" INFO similar lines were suppressed  event=session_closed suppressed=48"),
+        "{counted:?}"
+    );
+    assert!(
+        counted[1].contains(" INFO similar lines were suppressed  event=session_opened suppressed=48"),
+        "{counted:?}"
+    );
 }
 
 #[test]
@@ -437,8 +444,8 @@ fn the_worst_level_counts_and_a_clock_that_goes_back_ends_the_window() {
     assert_eq!(
         log.lines(|| refuse("orders")),
         [
-            "2026-11-30T05:22:23.123Z ERROR message_refused route=orders suppressed=2  similar lines were suppressed",
-            "2026-11-30T05:22:23.123Z  WARN message_refused route=orders  refused a message",
+            "2026-11-30T05:22:23.123Z ERROR route orders: similar lines were suppressed  event=message_refused route=orders suppressed=2",
+            "2026-11-30T05:22:23.123Z  WARN route orders: refused a message  event=message_refused route=orders",
         ]
     );
 }
@@ -453,8 +460,8 @@ fn dropped_lines_are_counted() {
     assert_eq!(
         log.lines(|| tracing::info!(event = "y")),
         [
-            "2026-11-30T06:22:23.123Z  INFO y",
-            "2026-11-30T06:22:23.123Z  WARN log_lines_lost lost=3  log lines were dropped because the log output was blocked -> check the program that reads the log, and run mqbridge status to see problems and discarded messages",
+            "2026-11-30T06:22:23.123Z  INFO   event=y",
+            "2026-11-30T06:22:23.123Z  WARN log lines were dropped because the log output was blocked -> check the program that reads the log, and run mqbridge status to see problems and discarded messages  event=log_lines_lost lost=3",
         ]
     );
 }
@@ -466,7 +473,7 @@ fn a_dropped_alert_is_made_up_for() {
     assert!(log.lines(|| tracing::warn!(event = "message_discarded")).is_empty());
     *log.memory.room.lock().unwrap() = 10;
     let lines = log.lines(|| tracing::info!(event = "y"));
-    assert!(lines[2].contains("ERROR message_at_risk warning=log_lines_lost"), "{lines:?}");
+    assert!(lines[2].contains("event=message_at_risk warning=log_lines_lost"), "{lines:?}");
 }
 
 /// Runs `the_log_of_a_process` in a child process with the given stderr. Before exiting, the child flushes the log the

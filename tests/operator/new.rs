@@ -41,21 +41,6 @@ fn relies_on_the_default_file(words: &[String]) -> bool {
     innermost.ids().any(|id| id == "config") && !words.iter().any(|word| word == "-c")
 }
 
-/// Creates the secrets that the "tls" template expects, in `folder` instead of `/etc/mqbridge`.
-fn supply_secrets(folder: &Path) {
-    let certificates = Certificates::make(&folder.join("made"), "mqbridge").unwrap();
-    fs::copy(certificates.authority_file(), folder.join("ca.pem")).unwrap();
-    fs::copy(certificates.client_file(), folder.join("client.pem")).unwrap();
-    fs::copy(certificates.client_key_file(), folder.join("client.key")).unwrap();
-    fs::write(folder.join("rabbit.uri"), "amqps://mqbridge:s3cret@127.0.0.1:1/orders\n").unwrap();
-    for secret in ["client.key", "rabbit.uri"] {
-        fs::set_permissions(folder.join(secret), fs::Permissions::from_mode(0o600)).unwrap();
-    }
-    assert_eq!(run_in(folder, &["key", "new", "qm.pem"]).0, 0);
-    let main = folder.join("mqbridge.toml");
-    fs::write(&main, fs::read_to_string(&main).unwrap().replace("/etc/mqbridge/", "")).unwrap();
-}
-
 #[test]
 fn the_broker_of_the_service_bus_template_is_a_connection_string_or_a_uri() {
     for broker in [CONNECTION_STRING.replace(":1/", ":2/").as_str(), "amqps://a:s3cret@127.0.0.1:2"] {
@@ -73,8 +58,7 @@ fn every_template_is_written_completely_and_passes_check() {
     let help = finish(&mut mqbridge(&["new", "--help"])).1;
     for example in fs::read_dir("config/examples").unwrap().map(Result::unwrap) {
         let (name, folder) = (example.file_name().into_string().unwrap(), tempfile::tempdir().unwrap());
-        let is_like_the_starter = ["both-ways", "minimal", "several-routes", "tls"].contains(&name.as_str());
-        assert_eq!(help.contains(&format!("- {name}: ")), !is_like_the_starter, "{name}: {help}");
+        assert!(help.contains(&format!("- {name}: ")), "{name}: {help}");
         let (code, said) = run_in(folder.path(), &["new", "--template", &name]);
         assert_eq!(code, 0, "{said}");
         let mut expected = tree(&example.path());
@@ -89,9 +73,6 @@ fn every_template_is_written_completely_and_passes_check() {
         assert!(said.ends_with(&steps), "{said}");
         for words in said.lines().filter(|line| line.starts_with("  mqbridge ")).flat_map(shell::commands) {
             assert!(words[0] != "mqbridge" || !relies_on_the_default_file(&words), "{name}: {words:?}");
-        }
-        if name == "tls" {
-            supply_secrets(folder.path());
         }
         let (code, said) = run_in(folder.path(), &["check"]);
         assert_eq!(code, 0, "{name}: {said}");
@@ -149,7 +130,6 @@ fn flags_customize_the_generated_files() {
 
     for (flags, expected) in [
         (&["--broker", "http://me:s3cret@x"][..], "--broker is not a valid broker URI"),
-        (&["--broker", uri, "--template", "several-routes"], "several brokers"),
         (&["--template", "pilto"], "pilot"),
     ] {
         let (code, said) = run_in(folder.path(), &[&["new", "other"], flags].concat());

@@ -305,10 +305,6 @@ impl BrokerUri {
                     "amqplain" => Mechanism::AmqPlain,
                     "external" => Mechanism::External,
                     "anonymous" => Mechanism::Anonymous,
-                    "rabbit-cr-demo" => {
-                        self.replaced.push("auth_mechanism=rabbit-cr-demo is not supported; plain is used");
-                        Mechanism::Plain
-                    }
                     _ => return Err(wrong("auth_mechanism")),
                 });
             }
@@ -540,8 +536,8 @@ mod tests {
     }
 
     #[test]
-    fn values_of_the_first_release_are_replaced_with_a_warning() {
-        let uri = parse("amqp://localhost?frame_max=4096&auth_mechanism=rabbit-cr-demo");
-        assert_eq!((uri.frame_max(), uri.mechanism(), uri.warnings().count()), (Some(8192), Some(Mechanism::Plain), 2));
+    fn a_frame_size_that_rabbitmq_4_refuses_is_raised_with_a_warning() {
+        let uri = parse("amqp://localhost?frame_max=4096");
+        assert_eq!((uri.frame_max(), uri.warnings().count()), (Some(8192), 1));
     }
 }

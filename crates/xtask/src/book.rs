@@ -7,12 +7,8 @@ use std::process::Command;
 use crate::command::{TaskError, headline, root, run, succeeds};
 
 /// The files and folders that the manual links to, and that are not pages of the book.
-const LINKED: [&str; 13] = [
+const LINKED: [&str; 10] = [
     "docs/development",
-    // These keep old addresses working.
-    "docs/sending.md",
-    "docs/spec-notes.md",
-    "docs/transactional.md",
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",

@@ -141,11 +141,11 @@ fn on_single_nodes(options: &Options) -> Result<Steps, TaskError> {
             steps.push((format!("large backlogs on the {} RabbitMQ", release.word()), backlogs));
         }
     }
-    for commit in released::WITH_LEDGER.into_iter().filter(|_| options.runs.is_none() && options.includes(TO_MSMQ)) {
-        if released::is_in_history(commit) {
+    if options.runs.is_none() && options.includes(TO_MSMQ) {
+        if released::is_in_history() {
             let mut upgrade = options.tests("swarm::takeovers::a_rolling_upgrade", 1);
-            upgrade.env("MQBRIDGE_CHAOS_UPGRADE_FROM", released::build(commit)?);
-            steps.push((format!("new bridges and those of {commit} with one ledger"), upgrade));
+            upgrade.env("MQBRIDGE_CHAOS_UPGRADE_FROM", released::build()?);
+            steps.push(("new and released bridges with one ledger".to_owned(), upgrade));
         } else {
             println!("skipped: the rolling upgrade: this clone lacks the released commit");
         }
@@ -168,9 +168,9 @@ fn on_cluster(options: &Options) -> Result<Steps, TaskError> {
     let directions = [TO_AMQP, TO_MSMQ].into_iter().filter(|direction| options.includes(direction));
     steps.extend(directions.map(|direction| (format!("three bridges and three nodes, {direction}"), test(direction))));
     if options.includes(TO_AMQP) {
-        if released::is_in_history(released::BEFORE_LEDGER) {
+        if released::is_in_history() {
             let mut command = test(TO_AMQP);
-            command.env("MQBRIDGE_CHAOS_UPGRADE_FROM", released::build(released::BEFORE_LEDGER)?);
+            command.env("MQBRIDGE_CHAOS_UPGRADE_FROM", released::build()?);
             steps.push(("a rolling upgrade from the released version".to_owned(), command));
         } else {
             println!("skipped: the rolling upgrade: this clone lacks the released commit");

@@ -1,4 +1,4 @@
-//! Released versions of the program, built from git's history.
+//! The last release of the program, built from git's history.
 
 use std::fs;
 use std::path::PathBuf;
@@ -6,22 +6,20 @@ use std::process::Command;
 
 use crate::command::{TaskError, binary, cargo_command, file_error, run, succeeds, target};
 
-/// The last version without a shared ledger.
-pub(crate) const BEFORE_LEDGER: &str = "7886306";
-/// The versions with a shared ledger: 0.3.0 to 0.7.0.
-pub(crate) const WITH_LEDGER: [&str; 5] = ["68b66f84", "d04e1072", "ba1a7b76", "956a9d11", "bd0db450"];
+/// Version 0.7.0, from which docs/upgrading.md promises a rolling upgrade.
+const COMMIT: &str = "bd0db450";
 
-pub(crate) fn is_in_history(commit: &str) -> bool {
-    succeeds(Command::new("git").args(["cat-file", "-e", &format!("{commit}^{{commit}}")]))
+pub(crate) fn is_in_history() -> bool {
+    succeeds(Command::new("git").args(["cat-file", "-e", &format!("{COMMIT}^{{commit}}")]))
 }
 
-/// Builds a released version in our target folder, where most of its dependencies are already compiled.
-pub(crate) fn build(commit: &str) -> Result<PathBuf, TaskError> {
+/// Builds it in our target folder, where most of its dependencies are already compiled.
+pub(crate) fn build() -> Result<PathBuf, TaskError> {
     // The program needs another name, or its build would overwrite the current `mqbridge`.
-    let (source, program) = (target().join(format!("released-{commit}")), format!("mqbridge-{commit}"));
+    let (source, program) = (target().join(format!("released-{COMMIT}")), format!("mqbridge-{COMMIT}"));
     let archive = source.join("source.tar");
     fs::create_dir_all(&source).map_err(file_error(&source))?;
-    run(Command::new("git").args(["archive", commit, "--output"]).arg(&archive))?;
+    run(Command::new("git").args(["archive", COMMIT, "--output"]).arg(&archive))?;
     run(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&source))?;
 
     let manifest = source.join("Cargo.toml");
@@ -33,7 +31,7 @@ pub(crate) fn build(commit: &str) -> Result<PathBuf, TaskError> {
         .map_err(file_error(&manifest))?;
 
     let mut build = cargo_command(&["build", "--workspace", "--bin", &program, "--manifest-path"]);
-    build.arg(&manifest).arg("--target-dir").arg(target()).env("MQBRIDGE_COMMIT", commit);
+    build.arg(&manifest).arg("--target-dir").arg(target()).env("MQBRIDGE_COMMIT", COMMIT);
     run(&mut build)?;
     Ok(binary(&program))
 }

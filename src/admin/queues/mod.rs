@@ -145,9 +145,7 @@ impl Operation for Move {
     }
 
     fn progress(&self) -> Value {
-        let mut tally = json!(self.tally());
-        tally["expired"] = self.expired().into();
-        tally
+        json!(self.tally())
     }
 }
 

@@ -58,7 +58,7 @@ pub(super) struct NewArgs {
 
 fn template_names() -> PossibleValuesParser {
     let value = |template: Template| PossibleValue::new(template.name).help(template.description());
-    PossibleValuesParser::new(Template::all().map(|template| value(template).hide(!template.is_listed())))
+    PossibleValuesParser::new(Template::all().map(value))
 }
 
 #[derive(Debug, thiserror::Error)]

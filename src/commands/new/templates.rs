@@ -14,8 +14,6 @@ Adapt the files to your machines and your broker. Then check them, and start the
   mqbridge check -c mqbridge.toml --online
   mqbridge run -c mqbridge.toml
 ";
-/// Released templates that differ from the starter in only a few keys. They work, but the help leaves them out.
-const UNLISTED: [&str; 4] = ["both-ways", "minimal", "several-routes", "tls"];
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Template {
@@ -25,10 +23,6 @@ pub(super) struct Template {
 impl Template {
     pub(super) fn all() -> impl Iterator<Item = Self> {
         FILES.iter().map(|(name, ..)| *name).collect::<BTreeSet<_>>().into_iter().map(|name| Self { name })
-    }
-
-    pub(super) fn is_listed(self) -> bool {
-        !UNLISTED.contains(&self.name)
     }
 
     /// Returns the relative path and content of each file to write.

@@ -30,14 +30,7 @@ pub(super) async fn begin(socket: &Path, order: &QueueOrder) -> Result<ControlCl
 }
 
 pub(super) async fn next(client: &mut ControlClient) -> Result<ResponseLine, String> {
-    client.next().await.map_err(|error| in_words(&error))
-}
-
-fn in_words(error: &ControlError) -> String {
-    if error.is_unknown_request() {
-        return "the running bridge is older than this command, and has changed nothing; restart it".to_owned();
-    }
-    error.to_string()
+    client.next().await.map_err(|error| error.to_string())
 }
 
 pub(super) fn understood<T: DeserializeOwned>(answer: Value, socket: &Path) -> Result<T, String> {
@@ -99,7 +92,7 @@ pub(super) async fn follow(socket: &Path, order: &QueueOrder, done: &str) -> Res
             Ok(Outcome { completion: if result["interrupted"] == true { rest() } else { Ok(()) }, result })
         }
         Some(Err(error @ ControlError::NoAnswer { .. })) if !order.dry_run => Err(format!("{error}; {so_far}")),
-        Some(Err(error)) => Err(in_words(&error)),
+        Some(Err(error)) => Err(error.to_string()),
         None => Err(format!("interrupted; {so_far}")),
     }
 }

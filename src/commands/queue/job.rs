@@ -6,7 +6,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_pars
 
 use super::{Done, MoveArgs, PeekArgs, PurgeArgs, QueueFileArgs, export, peek, purge, relocate, summary};
 use crate::admin::queues::order::{QueueAction, QueueOrder};
-use crate::bridge::{Filter, PeekDetail};
+use crate::bridge::{Condition, PeekDetail};
 use crate::commands::configuration::{ConfigArgs, JsonArgs, control_socket};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 
@@ -76,7 +76,12 @@ impl QueueJob {
         };
         let order = QueueOrder {
             queue: text("queue").or_else(|| text("from"))?,
-            conditions: matches.get_many::<Filter>("conditions").into_iter().flatten().map(Filter::to_string).collect(),
+            conditions: matches
+                .get_many::<Condition>("conditions")
+                .into_iter()
+                .flatten()
+                .map(Condition::to_string)
+                .collect(),
             limit: if name == "peek" && file.is_some() { Some(1) } else { value(matches, "limit") },
             rate: value(matches, "rate"),
             dry_run: flag("dry_run"),
@@ -152,7 +157,7 @@ fn value<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, id: &str) -> Op
 fn with_selection(command: Command) -> Command {
     let filters = |filters: Arg| {
         let filters = filters.long("where").value_name("FIELD=VALUE").action(ArgAction::Append);
-        filters.value_parser(value_parser!(Filter)).help(FILTERS)
+        filters.value_parser(value_parser!(Condition)).help(FILTERS)
     };
     let conditions = filters(Arg::new("conditions"));
     let limit = Arg::new("limit").long("limit").value_name("N").value_parser(value_parser!(u64).range(1..));

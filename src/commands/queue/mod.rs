@@ -52,6 +52,7 @@ pub enum QueueCommand {
     /// Messages keep their order and their ids. Each is in exactly one of the two queues at any time. Messages that reach FROM in
     /// the meantime stay there. If a message may have been published before, it is marked msmq-redelivered. A message enters a
     /// route's queue only if it passes the same checks as in a replay. Messages in a sub-queue count as failed, whoever put them there.
+    /// The command fails if messages matched and none could be moved.
     #[command(after_help = "Examples:\n  \
         mqbridge queue move failed orders --where origin='private$\\ordrs' --dry-run\n  \
         mqbridge queue move 'private$\\orders;journal' orders --where newer_than=2h --rate 50\n  \

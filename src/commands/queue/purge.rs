@@ -38,11 +38,8 @@ async fn confirm(order: &QueueOrder, socket: &Path, context: &mut CommandContext
     if !io::stdin().is_terminal() {
         return Err("purge deletes messages: add --yes when standard input is not a terminal".to_owned());
     }
-    let what = match ask(socket, QueueOrder { dry_run: true, ..order.clone() }).await {
-        Ok(tally) => counted(client::understood::<OperationCounts>(tally, socket)?.messages, "message"),
-        Err(error) if error.is_unknown_request() => "all messages".to_owned(),
-        Err(error) => return Err(error.to_string()),
-    };
+    let counts = ask(socket, QueueOrder { dry_run: true, ..order.clone() }).await.map_err(|error| error.to_string())?;
+    let what = counted(client::understood::<OperationCounts>(counts, socket)?.messages, "message");
     let _ = write!(context.err, "permanently remove {what} from {}? [y/N] ", Escaped(&order.queue));
     let _ = context.err.flush();
     let mut answer = String::new();

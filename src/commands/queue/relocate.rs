@@ -19,7 +19,6 @@ use crate::telemetry::text::counted;
 pub(super) async fn shift(job: &QueueJob, to: &str, socket: &Path, context: &mut CommandContext<'_>) -> Done {
     let QueueOrder { queue: from, dry_run, .. } = &job.order;
     let Outcome { result, completion } = client::follow(socket, &job.order, "moved").await?;
-    let has_expired = result["expired"].as_u64().is_some_and(|count| count > 0);
     let tally: OperationCounts = client::understood(result, socket)?;
     let done = if *dry_run { "would be moved" } else { "moved" };
     let text = format!("{}, {} bytes, {done} from {from} to {to}", counted(tally.messages, "message"), tally.bytes);
@@ -28,8 +27,7 @@ pub(super) async fn shift(job: &QueueJob, to: &str, socket: &Path, context: &mut
     let exit = report(&tally, context);
     completion?;
     job.report_no_match(tally.messages + tally.unfit + u64::from(tally.stopped.is_some()), context);
-    // Released scripts rely on success if messages are skipped because they belong to other queues.
-    if tally.messages == 0 && has_expired {
+    if tally.messages == 0 && (tally.unfit > 0 || tally.unreadable > 0) {
         return Err("no message could be moved".to_owned());
     }
     Ok(exit)

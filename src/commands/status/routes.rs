@@ -12,7 +12,6 @@ pub(super) struct Routes<'a> {
     pub(super) report: &'a StatusReport,
     pub(super) problems: &'a [Problem],
     pub(super) pulls: &'a [PullStatus],
-    /// A bare report has none, and neither has that of an older bridge. The routes' counters then take their place.
     pub(super) balances: &'a [RouteBalance],
     pub(super) bridges: &'a SharedRoutes,
     pub(super) modes: &'a RouteModes,
@@ -104,14 +103,7 @@ impl<'a> Routes<'a> {
         let rows = self.report.routes.iter().map(|route| Row {
             name: &route.name,
             state: shown_state(&route.state, pulls.get(&route.name).copied()),
-            balance: RouteBalance {
-                route: route.name.clone(),
-                accepted: route.received_messages + route.rejected_messages,
-                delivered: route.confirmed_messages,
-                waiting: route.queue_messages,
-                kept: route.rejected_messages + route.dead_lettered_messages + route.set_aside_messages,
-                discarded: 0,
-            },
+            balance: RouteBalance { route: route.name.clone(), ..RouteBalance::default() },
             oldest: oldest(route.queue_messages, route.queue_oldest_seconds),
             reason: route.reason.as_deref(),
             has_problem: false,
@@ -134,14 +126,7 @@ impl<'a> Routes<'a> {
             Row {
                 name: &route.name,
                 state: shown_state(&route.state, own_role),
-                balance: RouteBalance {
-                    route: route.name.clone(),
-                    accepted: route.received_messages + route.rejected_messages,
-                    delivered: queue.map_or(0, |queue| queue.sent_messages),
-                    waiting,
-                    kept: route.rejected_messages,
-                    discarded: 0,
-                },
+                balance: RouteBalance { route: route.name.clone(), ..RouteBalance::default() },
                 oldest: oldest(waiting, queue.map_or(0, |queue| queue.queue_oldest_seconds)),
                 reason: route.reason.as_deref(),
                 has_problem: false,

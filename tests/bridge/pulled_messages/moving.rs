@@ -52,7 +52,7 @@ async fn an_unreadable_message_can_be_selected_and_tried_again() {
     let running = setup.start().await;
     put(&running, PULL, [truncated(1), truncated(2)]).await;
     running.wait_for_depth(PULL_FAILED, 2).await;
-    let first = format!("message_id={}", order(1).id);
+    let first = format!("id={}", order(1).id);
     assert_eq!(running.shift(PULL_FAILED, PULL, &[&first]).await.unwrap().messages, 1);
     running.wait_for_depth(PULL_FAILED, 2).await;
     assert_eq!((running.ordinals(PULL_FAILED), arrived(&setup)), (vec![2, 1], vec![]));

@@ -115,7 +115,7 @@ async fn conditions_limits_rates_and_dry_runs() {
     }
     let id = running.peek(ORDERS)[0].message_id.clone().unwrap();
     let source = id.split_once('\\').unwrap().0.to_owned();
-    let both = [format!("message_id={id}"), format!("source_machine={source}")];
+    let both = [format!("id={id}"), format!("source_machine={source}")];
     assert_eq!(running.order(only(&[&both[0], "label=even"])).await.unwrap().messages, 0, "all must hold");
     assert_eq!(running.order(only(&[&both[0], &both[1]])).await.unwrap().messages, 1);
     let began = Instant::now();

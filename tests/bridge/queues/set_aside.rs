@@ -87,8 +87,7 @@ async fn purging_notifies_senders_except_for_dead_letters() {
     machine.wait_for(3).await;
     assert_eq!(running.purge(ORDERS).await.unwrap().messages, 1);
     machine.wait_for(4).await;
-    let tally =
-        running.shift(FAILED, r"system$;deadletter", &["message_id=00000000-0000-0000-0000-000000000000\\1"]).await;
+    let tally = running.shift(FAILED, r"system$;deadletter", &["id=00000000-0000-0000-0000-000000000000\\1"]).await;
     assert_eq!(tally.unwrap().messages, 0);
     let mut order = between(FAILED, r"system$;deadletter");
     order.limit = Some(1);

@@ -87,7 +87,7 @@ async fn a_route_that_asks_for_retries_waits_and_names_the_message_and_a_way_out
     let setup = setup("[on_failure]\nunroutable = \"retry\"");
     let running = setup.start().await;
     let messages: Vec<UserMessage> = (1..=2).map(transactional).collect();
-    let selection = format!("message_id={}", messages[0].id());
+    let selection = format!("id={}", messages[0].id());
     send(&running, messages).await;
     let_it_retry(&running).await;
     assert_eq!(arrived(&setup), [0; 0]);

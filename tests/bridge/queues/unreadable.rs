@@ -95,7 +95,7 @@ async fn an_operator_moves_imports_and_purges_unreadable_packets() {
     let records = running.export(UNREADABLE);
     let tally = running.shift(UNREADABLE, ORDERS, &[]).await.unwrap();
     assert_eq!((tally.messages, tally.unfit_reason.as_deref()), (0, Some("it can't be read")));
-    let by_id = format!("message_id={}", message(7).id());
+    let by_id = format!("id={}", message(7).id());
     assert_eq!(running.shift(UNREADABLE, r"system$;deadletter", &[&by_id]).await.unwrap().messages, 1);
     assert_eq!(running.import(r"SYSTEM$;Unreadable", &records).await.unwrap().messages, 1);
     assert_eq!(running.export(UNREADABLE), records);

@@ -50,7 +50,7 @@ pub(super) fn bridge(name: &str, [msmq, http]: [u16; 2], uris: &[String], has_am
         .listen(format!("127.0.0.1:{msmq}"))
         .settings(&format!("accept_as = ['{SHARED_NAME}']\nclock_skew = '0s'"))
         .settings("retry_interval = '1s'\nretry_interval_max = '5s'\n[directory]\nkind = 'file'")
-        .table("[keys]\nprivate_key_file = 'key.pem'\n[log]\nformat = 'json'\nstyle = 'classic'\nrepeat_limit = 100000")
+        .table("[keys]\nprivate_key_file = 'key.pem'\n[log]\nformat = 'json'\nrepeat_limit = 100000")
         .table(&format!("[http]\nlisten = '127.0.0.1:{http}'"))
         .table(&connector("rabbit", "amqp091"))
         .table(&if has_amqp10 { connector("bus", "amqp10") } else { String::new() })

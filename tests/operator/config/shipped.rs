@@ -44,22 +44,24 @@ fn the_main_files_for_an_installation_are_valid_and_have_the_socket_in_the_state
     }
 }
 
-/// An upgrade needs no configuration change: keys keep their names, and valid files stay valid.
+/// Keys keep their names, and valid files stay valid.
 #[test]
-fn the_files_of_the_first_version_are_still_valid() {
-    let first = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/upgrade/config");
+fn the_files_of_the_last_release_are_still_valid() {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/upgrade/config");
     let nothing = |_: &str| None;
-    let config = config::load(&first.join("mqbridge.toml"), nothing).unwrap();
+    let config = config::Settings::load(&released.join("mqbridge.toml"), nothing).unwrap();
     assert_eq!((config.warnings.as_slice(), config.routes.len()), (&[] as &[config::Problem], 1));
     // Also enable the keys that are commented out.
     let all = |name: &str| {
-        let text = fs::read_to_string(first.join(name)).unwrap();
+        let text = fs::read_to_string(released.join(name)).unwrap();
         let is_key = |line: &str| line.starts_with('#') && !line.starts_with("# ") && line.len() > 1;
         text.lines().map(|line| if is_key(line) { &line[1..] } else { line }).collect::<Vec<_>>().join("\n")
     };
-    let (main, route) = (all("mqbridge.toml"), all("routes/orders.toml"));
-    assert!(main.contains("\nquota = ") && route.contains("\nstrict_order = "));
-    let problems = ConfigFiles::new(&main).with("routes/orders.toml", &route).problems();
-    let renamed: Vec<_> = problems.iter().filter(|problem| problem.contains("unknown key")).collect();
-    assert!(renamed.is_empty(), "{renamed:#?}");
+    let (main, orders, replies) = (all("mqbridge.toml"), all("routes/orders.toml"), all("routes/replies.toml"));
+    assert!(main.contains("\nquota = ") && orders.contains("\nstrict_order = "));
+    let files = ConfigFiles::new(&main).with("routes/orders.toml", &orders).with("routes/replies.toml", &replies);
+    let problems = files.problems();
+    // The changelog says to delete this key.
+    let gone: Vec<_> = problems.iter().filter(|problem| problem.contains("unknown key")).collect();
+    assert!(matches!(gone[..], [only] if only.contains("log.style")), "{gone:#?}");
 }

@@ -14,8 +14,10 @@ use crate::store::StoredMessage;
 /// A `--where FIELD=VALUE` condition on a message. Text comparisons ignore case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// Matches the message id, `guid\ordinal`.
-    MessageId(String),
+    /// Matches the id that `queue peek` shows. The second value is the text as an MSMQ id, if it is one.
+    Id(String, Option<MessageId>),
+    /// Matches the name of the message's route; `-` for messages without a route, and `?` if it is unknown.
+    Route(String),
     /// Matches the whole label.
     Label(String),
     /// Matches the class that the message was set aside with, or else its own class.
@@ -28,7 +30,11 @@ pub enum Condition {
     SourceMachine(Guid),
     /// Matches messages that have been in their queue for longer than this.
     OlderThan(Duration),
+    /// Matches the others.
+    NewerThan(Duration),
 }
+
+const FIELDS: &str = "id, route, reason, label, class, origin, source_machine, older_than, newer_than";
 
 /// An error in parsing a `--where` condition.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,13 +49,11 @@ impl FromStr for Condition {
         let Some((field, value)) = text.split_once('=') else {
             return Err(bad(format!("{text:?} is not FIELD=VALUE, such as label=order")));
         };
+        let time = || parse_time(value).map_err(|error| bad(error.to_string()));
         Ok(match field {
-            "message_id" => {
-                let bare = value.replace(['{', '}'], "");
-                let id: MessageId =
-                    bare.parse().map_err(|error| bad(format!("{value:?} is not a message id: {error}")))?;
-                Self::MessageId(id.to_string())
-            }
+            "id" | "route" if value.is_empty() => return Err(bad(format!("{field} has no value"))),
+            "id" => Self::Id(value.to_owned(), msmq_id(value)),
+            "route" => Self::Route(value.to_owned()),
             "label" => Self::Label(value.to_lowercase()),
             "class" => Self::Class(class(value).ok_or_else(|| {
                 bad(format!("{value:?} is not a class such as NACK_RECEIVE_REJECTED or a number such as 0xC004"))
@@ -59,13 +63,9 @@ impl FromStr for Condition {
             "source_machine" => {
                 Self::SourceMachine(value.parse().map_err(|_| bad(format!("{value:?} is not a GUID")))?)
             }
-            "older_than" => Self::OlderThan(parse_time(value).map_err(|error| bad(error.to_string()))?),
-            _ => {
-                return Err(bad(format!(
-                    "unknown field {field:?}; use message_id, label, class, reason, origin, source_machine or \
-                     older_than"
-                )));
-            }
+            "older_than" => Self::OlderThan(time()?),
+            "newer_than" => Self::NewerThan(time()?),
+            _ => return Err(bad(format!("unknown field {field:?}; use one of {FIELDS}"))),
         })
     }
 }
@@ -85,23 +85,47 @@ fn class(text: &str) -> Option<MessageClass> {
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::MessageId(id) => write!(f, "message_id={id}"),
+            Self::Id(id, _) => write!(f, "id={id}"),
+            Self::Route(route) => write!(f, "route={route}"),
             Self::Label(label) => write!(f, "label={label}"),
             Self::Class(class) => write!(f, "class={class}"),
             Self::Reason(part) => write!(f, "reason={part}"),
             Self::Origin(queue) => write!(f, "origin={queue}"),
             Self::SourceMachine(machine) => write!(f, "source_machine={machine}"),
             Self::OlderThan(age) => write!(f, "older_than={}ms", age.as_millis()),
+            Self::NewerThan(age) => write!(f, "newer_than={}ms", age.as_millis()),
         }
     }
 }
 
 impl Condition {
-    /// Whether a message meets the condition. `message` is `None` if the packet cannot be decoded.
-    fn holds(&self, stored: &StoredMessage, message: Option<&UserMessage>, now: u64) -> bool {
-        let why = stored.reason.as_ref();
+    pub(super) const fn needs_frame(&self) -> bool {
+        matches!(self, Self::Id(..) | Self::Label(_) | Self::Class(_) | Self::SourceMachine(_))
+    }
+
+    /// Returns the route that the condition asks for; empty for the messages without one.
+    pub(super) fn route(&self) -> Option<&str> {
         match self {
-            Self::MessageId(id) => identity(stored, message).id.is_some_and(|own| own == *id),
+            Self::Route(name) if name == "-" => Some(""),
+            Self::Route(name) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Whether a message passes, apart from [its route](Self::route). `message` is `None` if it cannot be decoded.
+    pub(super) fn holds(
+        &self,
+        queue: &ResolvedQueue,
+        stored: &StoredMessage,
+        message: Option<&UserMessage>,
+        now: u64,
+    ) -> bool {
+        let why = stored.reason.as_ref();
+        let age = now.saturating_sub(why.map_or(stored.received_at, |why| why.at));
+        match self {
+            Self::Id(_, Some(id)) if message_id(stored, message) == Some(*id) => true,
+            Self::Id(text, _) => identity(stored, message).id.unwrap_or_else(|| stored_id(queue, stored)) == *text,
+            Self::Route(_) => true,
             Self::Label(wanted) => identity(stored, message).label.unwrap_or_default().to_lowercase() == *wanted,
             Self::Class(class) => {
                 let own = || message.map(|message| message.properties.class);
@@ -110,43 +134,8 @@ impl Condition {
             Self::Reason(part) => why.is_some_and(|why| why.reason.to_lowercase().contains(part)),
             Self::Origin(queue) => why.is_some_and(|why| why.origin.to_lowercase() == *queue),
             Self::SourceMachine(machine) => message_id(stored, message).is_some_and(|id| id.source == *machine),
-            Self::OlderThan(age) => now.saturating_sub(why.map_or(stored.received_at, |why| why.at)) > age.as_secs(),
-        }
-    }
-}
-
-const FIELDS: [&str; 9] =
-    ["id", "route", "reason", "label", "class", "origin", "source_machine", "older_than", "newer_than"];
-
-/// A `--where` condition of the commands. The released [`Condition`] cannot get further variants.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Filter {
-    Condition(Condition),
-    /// Matches the id that `queue peek` shows. The second value is the text as an MSMQ id, if it is one.
-    Id(String, Option<MessageId>),
-    /// Matches the name of the message's route; `-` for messages without a route, and `?` if it is unknown.
-    Route(String),
-    NewerThan(Duration),
-}
-
-impl FromStr for Filter {
-    type Err = BadCondition;
-
-    fn from_str(text: &str) -> Result<Self, BadCondition> {
-        let id = |value: &str| Self::Id(value.to_owned(), msmq_id(value));
-        match text.split_once('=') {
-            Some((field, _)) if !FIELDS.contains(&field) && field != "message_id" => {
-                Err(BadCondition(format!("unknown field {field:?}; use one of {}", FIELDS.join(", "))))
-            }
-            Some((field @ ("id" | "route"), "")) => Err(BadCondition(format!("{field} has no value"))),
-            Some(("id", value)) => Ok(id(value)),
-            // The message-id of a delivery can be any text.
-            Some(("message_id", value)) => Ok(text.parse().map_or_else(|_| id(value), Self::Condition)),
-            Some(("route", value)) => Ok(Self::Route(value.to_owned())),
-            Some(("newer_than", value)) => {
-                parse_time(value).map(Self::NewerThan).map_err(|error| BadCondition(error.to_string()))
-            }
-            _ => text.parse().map(Self::Condition),
+            Self::OlderThan(limit) => age > limit.as_secs(),
+            Self::NewerThan(limit) => age <= limit.as_secs(),
         }
     }
 }
@@ -162,54 +151,6 @@ fn msmq_id(text: &str) -> Option<MessageId> {
 /// Returns an id for a stored message that has none: many publishers set no `message-id`.
 pub(super) fn stored_id(queue: &ResolvedQueue, stored: &StoredMessage) -> String {
     format!("stored-{}-{}", queue.id.number(), stored.position.arrival())
-}
-
-impl fmt::Display for Filter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Condition(condition) => condition.fmt(f),
-            Self::Id(id, _) => write!(f, "id={id}"),
-            Self::Route(route) => write!(f, "route={route}"),
-            Self::NewerThan(age) => write!(f, "newer_than={}ms", age.as_millis()),
-        }
-    }
-}
-
-impl Filter {
-    pub(super) const fn needs_frame(&self) -> bool {
-        !matches!(
-            self,
-            Self::Route(_)
-                | Self::NewerThan(_)
-                | Self::Condition(Condition::Reason(_) | Condition::Origin(_) | Condition::OlderThan(_))
-        )
-    }
-
-    /// Whether a message passes, apart from [its route](Self::route).
-    pub(super) fn holds(
-        &self,
-        queue: &ResolvedQueue,
-        stored: &StoredMessage,
-        message: Option<&UserMessage>,
-        now: u64,
-    ) -> bool {
-        match self {
-            Self::Condition(condition) => condition.holds(stored, message, now),
-            Self::Id(_, Some(id)) if message_id(stored, message) == Some(*id) => true,
-            Self::Id(text, _) => identity(stored, message).id.unwrap_or_else(|| stored_id(queue, stored)) == *text,
-            Self::Route(_) => true,
-            Self::NewerThan(age) => !Condition::OlderThan(*age).holds(stored, message, now),
-        }
-    }
-
-    /// Returns the route that the filter asks for; empty for the messages without one.
-    pub(super) fn route(&self) -> Option<&str> {
-        match self {
-            Self::Route(name) if name == "-" => Some(""),
-            Self::Route(name) => Some(name),
-            _ => None,
-        }
-    }
 }
 
 #[cfg(test)]
@@ -228,7 +169,9 @@ mod tests {
     #[test]
     fn a_condition_round_trips_through_text() {
         for text in [
-            r"message_id=c778ca24-7c5a-4060-80c0-aeee428d53ae\17",
+            "route=-",
+            "newer_than=1000ms",
+            r"id=c778ca24-7c5a-4060-80c0-aeee428d53ae\17",
             "label=a=b",
             "label=",
             "class=NACK_Q_PURGED",
@@ -240,15 +183,11 @@ mod tests {
         ] {
             assert_eq!(text.parse::<Condition>().unwrap().to_string(), text);
         }
-        let braced = r"message_id={C778CA24-7C5A-4060-80C0-AEEE428D53AE}\17".parse::<Condition>().unwrap();
-        assert_eq!(braced.to_string(), r"message_id=c778ca24-7c5a-4060-80c0-aeee428d53ae\17");
-        let signed = r"message_id=c778ca24-7c5a-4060-80c0-aeee428d53ae\-2".parse::<Condition>().unwrap();
-        assert_eq!(signed.to_string(), r"message_id=c778ca24-7c5a-4060-80c0-aeee428d53ae\4294967294");
         for (text, part) in [
             ("label", "is not FIELD=VALUE"),
-            ("lable=x", "unknown field \"lable\"; use message_id, label"),
+            ("lable=x", "unknown field \"lable\"; use one of id, route"),
             ("class=NACK", "is not a class such as"),
-            ("message_id=17", "GUID\\NUMBER"),
+            ("id=", "id has no value"),
             ("source_machine=win01", "is not a GUID"),
             ("older_than=5", "is not a time"),
         ] {

@@ -31,7 +31,6 @@ use msmq::wire::{Frame, MessageClass, MessageId, UserMessage};
 
 pub(crate) use self::export_import::RoutedRecord;
 pub use self::export_import::{Export, Import, ImportCounts, Record, RecordReason};
-pub(crate) use self::filter::Filter;
 pub use self::filter::{BadCondition, Condition};
 pub use self::moving::{Move, MoveRequest};
 pub(super) use self::naming::QueueKind;

@@ -84,11 +84,6 @@ impl Move {
         &self.0.tally
     }
 
-    /// Returns how many of the skipped messages have expired.
-    pub(crate) const fn expired(&self) -> u64 {
-        self.0.expired
-    }
-
     /// Moves the next batch, and returns whether there may be more.
     pub async fn step(&mut self) -> Result<bool, QueueError> {
         self.0.step().await

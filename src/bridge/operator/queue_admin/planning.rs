@@ -12,7 +12,7 @@ use msmq::wire::{BaseHeader, UserMessage};
 
 use super::move_refusal::MoveRefusal;
 use super::naming::{QueueKind, ResolvedQueue, destination};
-use super::{Condition, Filter, QueueAdmin, Selector};
+use super::{Condition, QueueAdmin, Selector};
 use crate::bridge::encryption::decryptor::DecryptionRequester;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
@@ -258,7 +258,7 @@ impl QueueAdmin {
         if message.id().source != self.admission.own_guid() {
             return Err(MoveRefusal::OtherSource);
         }
-        let is_selected = candidate.selector.filters.iter().any(|filter| !matches!(filter, Filter::Route(_)));
+        let is_selected = candidate.selector.filters.iter().any(|filter| !matches!(filter, Condition::Route(_)));
         if !is_selected && candidate.stored.reason.as_ref().is_some_and(|why| why.reason == IN_DOUBT) {
             return Err(MoveRefusal::InDoubt);
         }
@@ -268,6 +268,6 @@ impl QueueAdmin {
 
 impl Selector {
     fn names_origin(&self) -> bool {
-        self.filters.iter().any(|filter| matches!(filter, Filter::Condition(Condition::Origin(_))))
+        self.filters.iter().any(|filter| matches!(filter, Condition::Origin(_)))
     }
 }

@@ -4,7 +4,7 @@ use msmq::wire::MessageClass;
 
 use super::naming::QueueKind;
 use super::selection::{Purpose, Selection};
-use super::{Condition, Filter, OperationCounts, QueueAdmin, QueueError, Selector, decode};
+use super::{Condition, OperationCounts, QueueAdmin, QueueError, Selector, decode};
 use crate::bridge::services::queue_names::TRANSACTIONAL_DEAD_LETTERS;
 use crate::bridge::tracking::deliveries::tracker::SendOutcome;
 
@@ -25,11 +25,7 @@ impl QueueAdmin {
 
     pub(crate) fn purge_selected(&self, name: &str, selector: Selector) -> Result<Purge, QueueError> {
         // A script with an unset variable would delete everything.
-        if selector
-            .filters
-            .iter()
-            .any(|it| matches!(it, Filter::Condition(Condition::Reason(part)) if part.trim().is_empty()))
-        {
+        if selector.filters.iter().any(|it| matches!(it, Condition::Reason(part) if part.trim().is_empty())) {
             return Err(QueueError::Senseless("an empty reason would select all messages".to_owned()));
         }
         let selection = self.select_to_change(name, &selector, Purpose::Purge)?;

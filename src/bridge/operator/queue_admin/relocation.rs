@@ -33,10 +33,9 @@ pub(super) struct Relocation {
     selector: Selector,
     /// The queues that had no room. Later messages for them stay too, so that none overtakes another.
     full: Vec<String>,
-    /// The progress, in the released forms of both commands.
+    /// The progress, as `queue move` and as `queue replay` report it.
     pub(super) tally: OperationCounts,
     pub(super) counts: ReplayCounts,
-    pub(super) expired: u64,
 }
 
 impl Relocation {
@@ -48,7 +47,7 @@ impl Relocation {
         selector: Selector,
     ) -> Self {
         let (full, tally, counts) = Default::default();
-        Self { queues: queues.clone(), selection, to, sender, selector, full, tally, counts, expired: 0 }
+        Self { queues: queues.clone(), selection, to, sender, selector, full, tally, counts }
     }
 
     /// Handles the next batch, and returns whether there may be more.
@@ -225,7 +224,6 @@ impl Relocation {
     }
 
     fn count_skipped(&mut self, why: &MoveRefusal) {
-        self.expired += u64::from(matches!(why, MoveRefusal::Expired));
         let why = shortened(why.to_string());
         self.tally.unfit += 1;
         self.tally.unfit_reason.get_or_insert_with(|| why.clone());

@@ -6,7 +6,7 @@ use msmq::wire::FormatName;
 
 use super::naming::{QueueKind, ResolvedQueue};
 use super::origin::RouteRecord;
-use super::{Condition, Filter, QueueAdmin, QueueError, STEP, decode_beginning};
+use super::{Condition, QueueAdmin, QueueError, STEP, decode_beginning};
 use crate::bridge::services::queue_names::{FAILED, REFUSED, UNSENDABLE, system_queue};
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::store::{Reader, RoutedMessage, StoreError, StoredMessage};
@@ -26,7 +26,7 @@ pub(crate) const UNKNOWN_ROUTE: &str = "?";
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Selector {
     /// Only messages that pass all of these are selected.
-    pub(crate) filters: Vec<Filter>,
+    pub(crate) filters: Vec<Condition>,
     pub(crate) limit: Option<u64>,
     /// The most messages per second.
     pub(crate) rate: Option<u32>,
@@ -35,7 +35,7 @@ pub(crate) struct Selector {
 
 impl Selector {
     pub(crate) fn new(conditions: Vec<Condition>, limit: Option<u64>, rate: Option<u32>, dry_run: bool) -> Self {
-        Self { filters: conditions.into_iter().map(Filter::Condition).collect(), limit, rate, dry_run }
+        Self { filters: conditions, limit, rate, dry_run }
     }
 
     /// Returns how many messages the next step may handle, after `done` have been.
@@ -72,7 +72,7 @@ pub(super) struct Selection {
     pub(super) admin: QueueAdmin,
     purpose: Purpose,
     /// Those that need no decoding come first.
-    filters: Vec<Filter>,
+    filters: Vec<Condition>,
     queues: VecDeque<(ResolvedQueue, Reader)>,
     /// Messages of the first queue that have been read but not filtered. They may have left it since.
     read: VecDeque<RoutedMessage>,
@@ -129,7 +129,7 @@ impl QueueAdmin {
                 Selection::new(self, group, true, queues, filters)
             }
             (None, Some(route)) => {
-                filters.push(Filter::Route(route.clone()));
+                filters.push(Condition::Route(route.clone()));
                 Selection::new(self, route, true, self.failed_queues(), filters)
             }
             (None, None) => self.select_in(self.find(system_queue(&group).unwrap_or(text))?, filters),
@@ -146,7 +146,7 @@ impl QueueAdmin {
     ) -> Result<Selection, QueueError> {
         let mut selection = self.select(text, selector, purpose)?;
         let routes = self.admission.routes();
-        if selection.filters.iter().filter_map(Filter::route).any(|name| routes.by_name(name).is_none()) {
+        if selection.filters.iter().filter_map(Condition::route).any(|name| routes.by_name(name).is_none()) {
             let mut unchecked = self.select(text, selector, purpose)?;
             unchecked.skip_frames();
             selection.unchecked = Some(Box::new(unchecked));
@@ -154,7 +154,7 @@ impl QueueAdmin {
         Ok(selection)
     }
 
-    pub(super) fn select_in(&self, queue: ResolvedQueue, filters: Vec<Filter>) -> Result<Selection, QueueError> {
+    pub(super) fn select_in(&self, queue: ResolvedQueue, filters: Vec<Condition>) -> Result<Selection, QueueError> {
         Selection::new(self, queue.name.clone(), false, vec![queue], filters)
     }
 
@@ -193,15 +193,15 @@ impl Selection {
         name: String,
         is_group: bool,
         queues: Vec<ResolvedQueue>,
-        mut filters: Vec<Filter>,
+        mut filters: Vec<Condition>,
     ) -> Result<Self, QueueError> {
-        filters.sort_by_key(Filter::needs_frame);
+        filters.sort_by_key(Condition::needs_frame);
         let (mut total, mut readers) = (0, VecDeque::new());
         for queue in queues {
             // All messages of a sub-queue have the same route.
             if is_group && queue.kind == QueueKind::SubQueue {
                 let route = admin.route_with_queue(queue.whole());
-                if !filters.iter().filter_map(Filter::route).all(|wanted| wanted.eq_ignore_ascii_case(&route)) {
+                if !filters.iter().filter_map(Condition::route).all(|wanted| wanted.eq_ignore_ascii_case(&route)) {
                     continue;
                 }
             }
@@ -228,7 +228,7 @@ impl Selection {
 
     /// Leaves the frames of the messages empty, unless a filter needs them. The time then does not depend on their size.
     pub(super) fn skip_frames(&mut self) {
-        if !self.filters.iter().any(Filter::needs_frame) {
+        if !self.filters.iter().any(Condition::needs_frame) {
             self.queues.iter_mut().for_each(|(_, reader)| reader.skip_frames());
         }
     }
@@ -312,7 +312,7 @@ impl Selection {
         while let Some(routed) = self.next_read() {
             let stored = &routed.stored;
             let mut message = None;
-            let mut passes = |filter: &Filter| {
+            let mut passes = |filter: &Condition| {
                 let decoded = filter.needs_frame().then(|| &*message.get_or_insert_with(|| decode_beginning(stored)));
                 filter.holds(queue, stored, decoded.and_then(Option::as_ref), now)
             };
@@ -328,7 +328,7 @@ impl Selection {
             return Ok(true);
         }
         let route = self.route_of(queue, message);
-        let mut wanted = self.filters.iter().filter_map(Filter::route);
+        let mut wanted = self.filters.iter().filter_map(Condition::route);
         let UnknownRoute { destination } = match route {
             Ok(route) => return Ok(wanted.all(|wanted| wanted.eq_ignore_ascii_case(&route))),
             Err(unknown) => unknown,

@@ -76,7 +76,7 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
             view.log_change(&change);
         }
         if now >= next_summary {
-            summaries.log(&view, options.style, &tracker);
+            summaries.log(&view, &tracker);
             next_summary = now + summary::EVERY;
         }
         if now >= last_heartbeat + options.heartbeat {
@@ -85,7 +85,7 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
         }
     }
     summaries.finish();
-    summaries.log(&view, view.active_routes.now().log.style, &tracker);
+    summaries.log(&view, &tracker);
 }
 
 impl BridgeView {

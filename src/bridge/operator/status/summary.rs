@@ -10,7 +10,6 @@ use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::tracking::queues::outgoing::status::OutgoingStatus;
-use crate::config::LogStyle;
 use crate::store::Depth;
 use crate::telemetry::RouteReading;
 use crate::telemetry::text::{counted, hit_rate};
@@ -132,22 +131,19 @@ struct RouteQueue {
 
 impl Summaries {
     /// Logs the summaries that are due. Of the routes and destinations that a problem stops, only the one that has
-    /// waited longest is summarised, and rarely. The classic style summarises every route.
-    pub(super) fn log(&mut self, view: &BridgeView, style: LogStyle, problems: &ProblemTracker) {
-        let is_classic = style == LogStyle::Classic;
-        self.is_prompt |= is_classic;
+    /// waited longest is summarised, and rarely.
+    pub(super) fn log(&mut self, view: &BridgeView, problems: &ProblemTracker) {
         let uptime = view.clock.now().saturating_since(view.started).as_secs();
         self.elapsed = (uptime - self.uptime).max(1);
         self.uptime = uptime;
-        let blocking = || problems.blocking().filter(move |_| !is_classic);
         let mut refused = BTreeMap::<String, u64>::new();
         for (refusal, count) in view.services.counters.refusals() {
             *refused.entry(refusal.route).or_default() += count;
         }
         self.log_unrouted(refused.get("").copied().unwrap_or(0));
-        let stopped = blocking().flat_map(|problem| &problem.routes).collect();
-        self.log_routes(view, is_classic, &refused, &stopped);
-        self.log_destinations(view, &blocking().flat_map(|problem| &problem.facts.destinations).collect());
+        let stopped = problems.blocking().flat_map(|problem| &problem.routes).collect();
+        self.log_routes(view, &refused, &stopped);
+        self.log_destinations(view, &problems.blocking().flat_map(|problem| &problem.facts.destinations).collect());
         self.log_keys(view);
         self.is_prompt = false;
     }
@@ -193,13 +189,7 @@ impl Summaries {
         }
     }
 
-    fn log_routes(
-        &mut self,
-        view: &BridgeView,
-        is_classic: bool,
-        refused: &BTreeMap<String, u64>,
-        stopped: &HashSet<&String>,
-    ) {
+    fn log_routes(&mut self, view: &BridgeView, refused: &BTreeMap<String, u64>, stopped: &HashSet<&String>) {
         let active: &ActiveRoutes = &view.active_routes.now();
         // Forget removed routes, so that one that is added again starts from zero.
         let mut last = std::mem::take(&mut self.routes);
@@ -211,13 +201,8 @@ impl Summaries {
             let mut schedule = last.remove(name).unwrap_or_default();
             let moved = |reading: &RouteReading| if queue.is_some() { reading.confirmed } else { reading.received() };
             let messages = moved(&reading).saturating_sub(moved(&schedule.reported.reading));
-            let urgency = if is_classic {
-                Urgency::Always
-            } else if stopped.contains(name) {
-                Urgency::OnChange
-            } else {
-                self.urgency(messages, oldest_seconds)
-            };
+            let urgency =
+                if stopped.contains(name) { Urgency::OnChange } else { self.urgency(messages, oldest_seconds) };
             let seconds = schedule.advance(totals, self.elapsed, urgency).filter(|_| !stopped.contains(name));
             if totals != RouteTotals::default() {
                 self.routes.insert(name.clone(), schedule);

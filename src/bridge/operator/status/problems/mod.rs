@@ -11,7 +11,6 @@ mod grouping;
 pub(super) mod kept;
 pub(super) mod lifecycle;
 mod observations;
-mod older_report;
 mod refusals;
 mod silence;
 mod stalls;
@@ -24,7 +23,6 @@ use std::sync::PoisonError;
 use msmq::Moment;
 use serde::{Deserialize, Serialize};
 
-use self::observations::Observations;
 use super::pulls::PullStatus;
 use super::refusals::RecentRefusal;
 use super::report::StatusReport;
@@ -96,43 +94,22 @@ pub(super) struct Facts {
 
 /// The answer to a status request: the released report, the problems, the pulled queues and the balances.
 #[derive(Debug, Serialize, Deserialize)]
-#[serde(from = "ReceivedStatus")]
 pub(crate) struct FullStatus {
     #[serde(flatten)]
     pub(crate) report: StatusReport,
+    #[serde(default)]
     pub(crate) problems: Vec<Problem>,
+    #[serde(default)]
     pub(crate) pulls: Vec<PullStatus>,
+    #[serde(default)]
     pub(crate) balances: Vec<RouteBalance>,
+    #[serde(default)]
     pub(crate) bridges: SharedRoutes,
+    #[serde(default)]
     pub(crate) modes: RouteModes,
     /// Only for the operator, because it names senders.
+    #[serde(default)]
     pub(crate) key_use: Vec<KeyUse>,
-}
-
-#[derive(Deserialize)]
-struct ReceivedStatus {
-    #[serde(flatten)]
-    report: StatusReport,
-    #[serde(default)]
-    problems: Option<Vec<Problem>>,
-    #[serde(default)]
-    pulls: Vec<PullStatus>,
-    #[serde(default)]
-    balances: Vec<RouteBalance>,
-    #[serde(default)]
-    bridges: SharedRoutes,
-    #[serde(default)]
-    modes: RouteModes,
-    #[serde(default)]
-    key_use: Vec<KeyUse>,
-}
-
-impl From<ReceivedStatus> for FullStatus {
-    /// An older bridge sends no problems, so derive them from its report, which lacks stalls and recent refusals.
-    fn from(ReceivedStatus { report, problems, pulls, balances, bridges, modes, key_use }: ReceivedStatus) -> Self {
-        let problems = problems.unwrap_or_else(|| grouping::problems(&Observations::of_report(&report)));
-        Self { report, problems, pulls, balances, bridges, modes, key_use }
-    }
 }
 
 impl BridgeView {

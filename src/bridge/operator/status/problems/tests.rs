@@ -5,17 +5,59 @@ use serde_json::{Value, json};
 
 use super::diagnosis::Diagnosis;
 use super::lifecycle::{Ending, Flow, ProblemTracker, Step};
+use super::observations::{ConnectorFault, DestinationFault, Observations, RouteFault, WaitingPlace, unreachable};
 use super::*;
+use crate::bridge::operator::status::report::{QueueStatus, ReturnRouteStatus};
+use crate::bridge::operator::status::route_health::Obstacle;
+use crate::bridge::services::peers::order_queue::is_order_queue;
 use crate::bridge::tracking::queues::outgoing::stall::Stall;
+use crate::bridge::tracking::queues::outgoing::status::OutgoingStatus;
 
-/// What a report without problems shows, with these fields replaced.
+/// Returns the observations of a bridge whose connectors, routes to MSMQ and queues have these statuses. A route that
+/// is listed under `required` counts for readiness.
 fn seen(fields: &Value) -> Observations {
-    let mut report = json!({
-        "queue_manager": { "name": "", "guid": "", "version": "", "listen": [], "uptime_s": 0 },
-        "rejected_without_route": 0, "routes": [], "queues": [], "sessions": [], "connectors": []
+    fn list<T: serde::de::DeserializeOwned>(fields: &Value, key: &str) -> Vec<T> {
+        fields.get(key).map_or_default(|list| serde_json::from_value(list.clone()).unwrap())
+    }
+    let down = list::<Value>(fields, "connectors").into_iter().filter(|connector| connector["state"] != "up");
+    let connectors: Vec<_> = down
+        .map(|connector| ConnectorFault {
+            name: connector["name"].as_str().unwrap().to_owned(),
+            is_blocked: connector["state"] == "blocked",
+            fault: connector["reason"].as_str().map(|reason| Fault::plain(FaultKind::Connection, reason)),
+        })
+        .collect();
+    let routes = list::<ReturnRouteStatus>(fields, "return_routes").into_iter().map(|route| RouteFault {
+        is_required: list::<String>(fields, "required").contains(&route.name),
+        obstacle: if connectors.iter().any(|down| down.name == route.connector) {
+            Obstacle::Connector
+        } else {
+            Obstacle::Forwarding
+        },
+        fault: Fault::plain(FaultKind::Other, route.reason.unwrap()),
+        route: route.name,
+        connector: route.connector,
+        queue: None,
+        destination: Some(route.destination),
+        waiting: WaitingPlace::Broker,
     });
-    report.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-    Observations::of_report(&serde_json::from_value(report).unwrap())
+    let destinations = list::<OutgoingStatus>(fields, "outgoing").into_iter().map(|queue| DestinationFault {
+        fault: queue.reason.as_ref().map(|reason| Fault::plain(FaultKind::Machine, reason)),
+        is_order_queue: queue.destination.parse().is_ok_and(|name| is_order_queue(&name)),
+        queue,
+        stall: None,
+        is_former: false,
+        routes: Vec::new(),
+    });
+    let directory = fields.get("directory").map(|it| serde_json::from_value(it.clone()).unwrap());
+    Observations {
+        routes: routes.collect(),
+        connectors,
+        destinations: destinations.collect(),
+        directory: directory.and_then(|directory| unreachable(&directory, None)),
+        queues: list::<QueueStatus>(fields, "queues").into_iter().filter(|queue| queue.messages > 0).collect(),
+        ..Observations::default()
+    }
 }
 
 fn outgoing(name: &str, reason: &str) -> Value {
@@ -59,7 +101,7 @@ fn lines(seen: &Observations) -> Vec<String> {
 fn every_kind_is_listed_once_and_in_order() {
     let queue = |name, kind, messages| json!({ "name": name, "kind": kind, "messages": messages, "bytes": 0 });
     let seen = seen(&json!({
-        "not_ready": ["route required: no queue"],
+        "required": ["required"],
         "return_routes": [failing("required", "a", "no queue"), failing("optional", "a", "no room")],
         "connectors": [
             { "name": "a", "state": "up", "attempt": 0 },

@@ -1,4 +1,4 @@
-//! Sites that worked with version 0.5.0. Those that need a domain are in the target `domain`.
+//! A sender renews its certificate while its messages are in the bridge.
 
 use mqbridge::security::SignatureVersion;
 use msmq::wire::UserMessage;
@@ -42,18 +42,4 @@ fn verified_messages_are_replayed_after_their_sender_has_renewed_its_certificate
     let replayed = run(&setup, &["queue", "replay", "failed"]);
     assert!(replayed.starts_with("3 messages"), "{replayed}");
     assert!(runtime.block_on(consumer.receive(3)).iter().all(|it| it.flag("msmq-authenticated") == Some(true)));
-}
-
-#[test]
-fn double_braces_keep_the_text_of_a_placeholder_in_a_header() {
-    let host = VirtualHost::new();
-    let runtime = runtime();
-    let consumer = runtime.block_on(QueueConsumer::declare(&host.uri(), "orders"));
-    let to = r#"headers = { template = "/{{queue}}/{{body_class}}", json = '{"a":{"b":"{queue}"}}' }"#;
-    let setup = Builder::with_broker(&host.uri()).route("orders", &route("orders", "orders", "k", "", to)).build();
-    let bridge = setup.spawn();
-    deliver(bridge.address, &[message("orders", 1)]);
-    let received = runtime.block_on(consumer.receive(1)).remove(0);
-    assert_eq!(received.text("template").unwrap(), "/{queue}/{body_class}");
-    assert_eq!(received.text("json").unwrap(), r#"{"a":{"b":"orders"}}"#);
 }
