@@ -29,17 +29,11 @@ use crate::admin::http::Endpoint;
 use crate::admin::page::{Page, PageOptions};
 use crate::admin::socket::{ControlHandler, ControlSocket, SocketError};
 use crate::bridge::{BacklogWarnings, Bridge, BridgeParts, StartError};
-use crate::config::{
-    ActiveConfig, Config, ConnectorConfig, DirectoryConfig, FileFingerprints, Options, Problems, Settings,
-};
+use crate::config::{ActiveConfig, Config, DirectoryConfig, FileFingerprints, Options, Problems, Settings};
 use crate::directory::file::FileDirectory;
 use crate::identity::{IDENTITY_FILE, IdentityError};
 use crate::store::{StoreError, StoreOptions};
 use crate::telemetry::log::LogHandle;
-
-/// A factory that builds a connector from its configuration. The binary supplies it, since it links the concrete
-/// connectors.
-pub type MakeConnector = fn(&str, &ConnectorConfig) -> Result<Arc<dyn Connector>, String>;
 
 /// Why the daemon can't run.
 #[derive(Debug, thiserror::Error)]
@@ -176,22 +170,12 @@ impl Process {
         Ok(Self { runtime, hangup })
     }
 
-    /// Calls [`Self::run_with`] with the default options.
-    pub fn run(self, config: Config, log: &LogHandle, make_connector: MakeConnector) -> Result<(), DaemonError> {
-        self.run_with(config.into(), log, make_connector)
-    }
-
     /// Runs a bridge until SIGTERM or SIGINT.
-    pub fn run_with(
-        self,
-        settings: Settings,
-        log: &LogHandle,
-        make_connector: MakeConnector,
-    ) -> Result<(), DaemonError> {
+    pub fn run(self, settings: Settings, log: &LogHandle) -> Result<(), DaemonError> {
         let Self { runtime, hangup } = self;
         log.apply(&settings.config, &settings.options);
         let places = places(settings.queue_manager.max_sessions);
-        let result = runtime.block_on(serve(settings, places, hangup, log, make_connector));
+        let result = runtime.block_on(serve(settings, places, hangup, log));
         // A pending DNS lookup must not delay the exit.
         runtime.shutdown_timeout(Duration::from_secs(2));
         result
@@ -203,7 +187,6 @@ async fn serve(
     places: SessionLimits,
     hangup: Signal,
     log: &LogHandle,
-    make_connector: MakeConnector,
 ) -> Result<(), DaemonError> {
     let mut signals = Signals::listen()?;
     let service = SystemdNotifier::of_environment();
@@ -216,7 +199,7 @@ async fn serve(
     let State { guid, store, lost } = State::open(&config, cache_dir).await?;
     // Record the referenced files before they are used, so that the next reload detects any change in between.
     let contents = FileFingerprints::read(&config);
-    let connectors = connectors(&config, &options, make_connector)?;
+    let connectors = connectors(&config, &options)?;
     let clock = Clock::start();
     let known = open_directory_source(&config, clock)?;
     let source = KeySource::of(&config);
@@ -255,7 +238,6 @@ async fn serve(
         refit: bridge.refit(),
         view: bridge.view(),
         log: log.clone(),
-        make_connector,
         service: service.clone(),
     };
     let view = bridge.view();
@@ -293,13 +275,9 @@ async fn serve(
     Ok(result?)
 }
 
-fn connectors(
-    config: &Config,
-    options: &Options,
-    make_connector: MakeConnector,
-) -> Result<BTreeMap<String, Arc<dyn Connector>>, DaemonError> {
+fn connectors(config: &Config, options: &Options) -> Result<BTreeMap<String, Arc<dyn Connector>>, DaemonError> {
     let made = config.all_connectors().into_iter().map(|(name, definition)| {
-        let connector = connectors::make(&name, definition, options, make_connector);
+        let connector = connectors::make(&name, definition, options);
         let connector = connector.map_err(|why| DaemonError::Connector { name: name.clone(), why: why.to_string() })?;
         Ok((name, connector))
     });

@@ -33,3 +33,5 @@ pub mod security;
 pub mod store;
 pub mod telemetry;
 mod version;
+
+pub use commands::main;

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::{ArgMatches, Args, Command, FromArgMatches};
+use clap::Args;
 use connector_api::{BrokerEntity, Connector, FaultKind, InletError};
 use msmq::wire::QueuePath;
 use serde_json::{Map, Value, json};
@@ -26,7 +26,7 @@ use crate::config::{
     SummaryScope,
 };
 use crate::daemon::configuration::{read, references};
-use crate::daemon::{MakeConnector, STORE_FILE, connectors, require_finished_restore};
+use crate::daemon::{STORE_FILE, connectors, require_finished_restore};
 use crate::identity::inspect_state;
 use crate::store::recovery::{self, Compatibility};
 
@@ -35,7 +35,8 @@ const FRAMEWORK_ADVICE: &str = ": start its endpoint, or for an endpoint on Wind
                                 with the definitions.json of the framework's template";
 
 /// Arguments of `check`.
-#[derive(Args, Clone, Debug, PartialEq, Eq)]
+#[derive(Args, Debug)]
+#[command(mut_arg("report", |report| report.requires("online")))]
 pub struct CheckArgs {
     /// The `--config` option.
     #[command(flatten)]
@@ -47,11 +48,6 @@ pub struct CheckArgs {
     /// Print one JSON object
     #[arg(long)]
     pub json: bool,
-}
-
-// The flags for which the released arguments have no fields. A doc comment would replace the command's own help.
-#[derive(Args, Debug, Default)]
-struct DetailArgs {
     /// Also print the settings in effect, and the promise of each route with its exceptions
     #[arg(short, long)]
     verbose: bool,
@@ -59,36 +55,10 @@ struct DetailArgs {
     report: ReportArgs,
 }
 
-/// Arguments of `check` with `--verbose` or `--report`.
-#[derive(Debug)]
-pub(super) struct DetailedCheckArgs {
-    check: CheckArgs,
-    detail: DetailArgs,
-}
-
-impl DetailedCheckArgs {
-    pub(super) fn augment(check: Command) -> Command {
-        DetailArgs::augment_args(check).mut_arg("report", |report| report.requires("online"))
-    }
-
-    /// Returns the arguments if the command has one of the flags.
-    pub(super) fn of(check: &ArgMatches) -> Option<Self> {
-        let detail = DetailArgs::from_arg_matches(check).ok().filter(|it| it.verbose || it.report.is_wanted())?;
-        Some(Self { check: CheckArgs::from_arg_matches(check).ok()?, detail })
-    }
-
-    pub(super) async fn run(&self, make_connector: MakeConnector, context: &mut CommandContext<'_>) -> Exit {
-        match self.detail.report.check(context) {
-            Ok(()) => run_with(&self.check, &self.detail, make_connector, context).await,
-            Err(exit) => exit,
-        }
-    }
-}
-
 /// Runs the offline checks and prints the problems. With a `scope`, it also summarises a usable configuration.
 ///
 /// Returns the configuration if it is usable, and the object that `--json` prints.
-pub(crate) fn check(
+fn check(
     args: &CheckArgs,
     scope: Option<SummaryScope>,
     context: &mut CommandContext<'_>,
@@ -175,7 +145,7 @@ fn as_json(file: &Path, config: Option<&Config>, problems: &Problems) -> Map<Str
 }
 
 /// Adds problems from a later check to the object that `--json` prints.
-pub fn add_problems(found: &mut Map<String, Value>, problems: &Problems) {
+fn add_problems(found: &mut Map<String, Value>, problems: &Problems) {
     let mut all = match found.remove("problems") {
         Some(Value::Array(problems)) => problems,
         _ => Vec::new(),
@@ -189,16 +159,11 @@ pub fn add_problems(found: &mut Map<String, Value>, problems: &Problems) {
 }
 
 /// Runs `mqbridge check`. With `--online`, also resolves names, probes ports and logs in to the brokers.
-pub async fn run(args: &CheckArgs, make_connector: MakeConnector, context: &mut CommandContext<'_>) -> Exit {
-    run_with(args, &DetailArgs::default(), make_connector, context).await
-}
-
-async fn run_with(
-    args: &CheckArgs,
-    DetailArgs { verbose, report }: &DetailArgs,
-    make_connector: MakeConnector,
-    context: &mut CommandContext<'_>,
-) -> Exit {
+pub(super) async fn run(args: &CheckArgs, context: &mut CommandContext<'_>) -> Exit {
+    let CheckArgs { verbose, report, .. } = args;
+    if let Err(exit) = report.check(context) {
+        return exit;
+    }
     // The problems come last, so that they are still on the screen after many routes.
     let mut problem_lines = Vec::new();
     let deferring = &mut CommandContext { out: &mut *context.out, err: &mut problem_lines, ..*context };
@@ -206,13 +171,13 @@ async fn run_with(
     let mut promises: Promises =
         config.iter().flat_map(Settings::promises).map(|(route, promise)| (route.to_owned(), promise)).collect();
     let mut look = async |context: &mut CommandContext<'_>, found: &mut Map<String, Value>| match &config {
-        Ok(config) if let Some(problems) = connector_errors(config, make_connector) => {
+        Ok(config) if let Some(problems) = connector_errors(config) => {
             show(&problems, context.err);
             add_problems(found, &problems);
             Exit::Configuration
         }
         Ok(config) if args.online => {
-            let (exit, problems) = check_online(config, report, make_connector, context, &mut promises).await;
+            let (exit, problems) = check_online(config, report, context, &mut promises).await;
             add_problems(found, &problems);
             found.insert("promises".to_owned(), json!(promises));
             exit
@@ -238,10 +203,10 @@ async fn run_with(
 }
 
 /// Returns the errors that the connectors find in their own settings. Opens no connection.
-fn connector_errors(config: &Settings, make_connector: MakeConnector) -> Option<Problems> {
+fn connector_errors(config: &Settings) -> Option<Problems> {
     let file = config.source_files.first().cloned().unwrap_or_default();
     let fault = |(name, definition): (String, _)| {
-        let text = connectors::make(&name, definition, &config.options, make_connector).err()?.to_string();
+        let text = connectors::make(&name, definition, &config.options).err()?.to_string();
         let key = Some(format!("connectors.{name}"));
         Some(Problem { severity: Severity::Error, file: file.clone(), line: None, key, text })
     };
@@ -253,17 +218,14 @@ fn connector_errors(config: &Settings, make_connector: MakeConnector) -> Option<
 async fn check_online(
     config: &Settings,
     report: &ReportArgs,
-    make_connector: MakeConnector,
     context: &mut CommandContext<'_>,
     promises: &mut Promises,
 ) -> (Exit, Problems) {
     const TIMEOUT: Duration = Duration::from_secs(10);
     let (mut exit, mut findings) = (Exit::Done, Vec::new());
     let all = config.all_connectors();
-    let connectors: BTreeMap<_, Result<Arc<dyn Connector>, _>> = all
-        .iter()
-        .map(|(name, it)| (name, connectors::make(name, it.clone(), &config.options, make_connector)))
-        .collect();
+    let connectors: BTreeMap<_, Result<Arc<dyn Connector>, _>> =
+        all.iter().map(|(name, it)| (name, connectors::make(name, it.clone(), &config.options))).collect();
     for (name, connector) in connectors {
         let looked = match connector {
             Ok(connector) => broker_problems(connector.as_ref(), config, name, TIMEOUT).await,

@@ -3,7 +3,7 @@
 use clap::Args;
 use clap_complete::{Shell, generate};
 
-use super::Invocation;
+use super::Cli;
 use super::context::{CommandContext, Exit};
 
 /// Arguments of `completions`.
@@ -18,7 +18,7 @@ pub struct CompletionsArgs {
 pub fn run(args: &CompletionsArgs, context: &mut CommandContext<'_>) -> Exit {
     // Generate into memory first, because `generate` panics if the pipe is closed.
     let mut script = Vec::new();
-    generate(args.shell, &mut Invocation::definition(), "mqbridge", &mut script);
+    generate(args.shell, &mut Cli::definition(), "mqbridge", &mut script);
     let _ = context.out.write_all(&script);
     Exit::Done
 }

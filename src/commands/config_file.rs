@@ -127,7 +127,7 @@ mod tests {
     fn the_system_file_is_assumed_only_if_nothing_names_a_file() {
         let is_assumed = |default: DefaultFile, flags: &[&str]| {
             let words = [&["mqbridge", "store", "restore", "b.tar"], flags].concat();
-            default.is_assumed(&default.apply(crate::commands::Invocation::definition()).get_matches_from(words))
+            default.is_assumed(&default.apply(crate::commands::Cli::definition()).get_matches_from(words))
         };
         assert!(is_assumed(DefaultFile::System, &[]));
         assert!(!is_assumed(DefaultFile::System, &["--config", SYSTEM_FILE]));

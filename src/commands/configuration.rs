@@ -29,25 +29,13 @@ pub struct JsonArgs {
     pub json: bool,
 }
 
-/// Loads a configuration, checks the files that it refers to, and prints any problems.
-pub(crate) fn load(path: &Path, context: &mut CommandContext<'_>) -> Result<Settings, Exit> {
-    let (config, _, problems) = read(path, context.environment);
-    show(&problems, context.err);
-    config.filter(|_| problems.is_fine()).ok_or(Exit::Configuration)
-}
-
-/// Loads a configuration without checking the directory, for commands that do not use it: a directory error must not
-/// prevent a key from being replaced.
-pub(crate) fn load_without_directory(path: &Path, context: &mut CommandContext<'_>) -> Result<Settings, Exit> {
-    load_using(Secret::ALL, path, context)
-}
-
 /// Loads a configuration for a command that works on the identity and the keys, and logs in nowhere.
 pub(crate) fn load_for_keys(path: &Path, context: &mut CommandContext<'_>) -> Result<Settings, Exit> {
     load_using(&[Secret::PrivateKeys], path, context)
 }
 
-/// Like [`load_without_directory`], for a command that uses only `secrets`.
+/// Loads a configuration for a command that uses only `secrets`, and prints any problems. It does not check the directory,
+/// whose errors must not prevent a key from being replaced.
 pub(crate) fn load_using(
     secrets: &[Secret<'_>],
     path: &Path,

@@ -111,11 +111,11 @@ pub(super) fn suggest(error: &mut clap::Error, program: &Command, word: &str) {
 
 #[cfg(test)]
 mod tests {
-    use crate::commands::Invocation;
+    use crate::commands::Cli;
 
     #[test]
     fn the_help_lists_every_command_once_and_the_daily_ones_first() {
-        let mut program = Invocation::definition();
+        let mut program = Cli::definition();
         let help = program.render_help().to_string();
         for command in program.get_subcommands() {
             assert_eq!(help.matches(&format!("\n  {} ", command.get_name())).count(), 1, "{command}:\n{help}");

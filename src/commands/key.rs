@@ -1,6 +1,7 @@
 //! `mqbridge key`.
 
-pub(super) mod retire;
+mod pair;
+mod retire;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -11,8 +12,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::configuration::{ConfigArgs, JsonArgs, load_for_keys as load};
-use super::context::{CommandContext, Exit, report_failure};
-use super::output::CommandOutput;
+use super::context::{CommandContext, Exit};
+use super::output::{CommandOutput, conclude};
 use crate::config::Config;
 use crate::directory::digest;
 use crate::identity::{
@@ -68,6 +69,9 @@ pub struct NewKeyArgs {
     /// Print one JSON object
     #[arg(long)]
     pub json: bool,
+    /// Also write the public key to this new file, as PEM
+    #[arg(long, value_name = "FILE")]
+    public: Option<PathBuf>,
 }
 
 /// Arguments of `key retire`.
@@ -86,10 +90,13 @@ pub struct RetireArgs {
     /// Print one JSON object
     #[arg(long)]
     pub json: bool,
+    /// Delete the key without a check or a copy. Nobody can then read the messages that are encrypted for it
+    #[arg(long)]
+    force: bool,
 }
 
 /// Runs `mqbridge key`, which manages the keys for decrypting and signing.
-pub fn run(args: &KeyArgs, context: &mut CommandContext<'_>) -> Exit {
+pub(super) async fn run(args: &KeyArgs, context: &mut CommandContext<'_>) -> Exit {
     let now = context.now;
     let (said, json) = match &args.command {
         KeyCommand::New(args) => (Ok(new(args).map_err(RotationError::from)), args.json),
@@ -97,24 +104,14 @@ pub fn run(args: &KeyArgs, context: &mut CommandContext<'_>) -> Exit {
             (load(&args.config.config, context).map(|config| Ok(KeysView::of(&config)?.said())), args.json)
         }
         KeyCommand::Rotate(args) => (load(&args.config.config, context).map(|config| rotate(&config, now)), args.json),
-        KeyCommand::Retire(args) => return retire::run(args, false, context),
+        KeyCommand::Retire(args) => return retire::run(args, context).await,
         KeyCommand::NewCert(args) => {
             (load(&args.config.config, context).map(|config| Ok(new_certificate(&config, now)?)), args.json)
         }
     };
     match said {
-        Ok(said) => answer(said, json, context),
+        Ok(said) => conclude(said, json, context),
         Err(exit) => exit,
-    }
-}
-
-fn answer(said: Result<CommandOutput, RotationError>, json: bool, context: &mut CommandContext<'_>) -> Exit {
-    match said {
-        Ok(said) => {
-            said.print(json, context.out);
-            Exit::Done
-        }
-        Err(error) => report_failure(context, &error),
     }
 }
 
@@ -123,6 +120,9 @@ fn open(config: &Config) -> Result<Identity, IdentityError> {
 }
 
 fn new(args: &NewKeyArgs) -> Result<CommandOutput, IdentityError> {
+    if let Some(public_file) = &args.public {
+        return pair::create(&args.file, public_file);
+    }
     let key = new_key_file(&args.file, &mut rand::rng())?;
     // Print an absolute path, because the configuration resolves relative paths from its own folder.
     let file = std::path::absolute(&args.file).unwrap_or_else(|_| args.file.clone());

@@ -7,7 +7,7 @@ use clap::{Args, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
 
-use super::Invocation;
+use super::Cli;
 use super::context::{CommandContext, Exit, report_failure};
 use super::help::continued;
 use super::version::VERSION;
@@ -39,7 +39,7 @@ pub fn run(args: &ManualArgs, context: &mut CommandContext<'_>) -> Exit {
 
 fn write_pages(folder: &Path) -> Result<Vec<PathBuf>, (PathBuf, io::Error)> {
     fs::create_dir_all(folder).map_err(|error| (folder.to_owned(), error))?;
-    let mut root = Invocation::definition().disable_help_subcommand(true);
+    let mut root = Cli::definition().disable_help_subcommand(true);
     root.build();
     let mut files = Vec::new();
     for (ancestors, command) in all(&root) {

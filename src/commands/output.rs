@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::context::{CommandContext, Exit};
+use super::context::{CommandContext, Exit, report_failure};
 use crate::config::problem::{Escaped, breaks_lines};
 
 /// Like `writeln!`, but the result is exactly one line, without control characters. Use it for every line with a name,
@@ -103,4 +103,19 @@ pub async fn said_as_json<'w>(
     more.insert("said".to_owned(), json!(lines));
     let _ = print_json(&more, context.out);
     exit
+}
+
+/// Prints the output of a command or its error, and returns the exit code.
+pub(super) fn conclude(
+    result: Result<CommandOutput, impl std::fmt::Display>,
+    json: bool,
+    context: &mut CommandContext<'_>,
+) -> Exit {
+    match result {
+        Ok(output) => {
+            output.print(json, context.out);
+            Exit::Done
+        }
+        Err(error) => report_failure(context, &error),
+    }
 }

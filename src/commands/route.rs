@@ -10,15 +10,14 @@ use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
+use clap::{Args, Subcommand};
 use msmq::net::Clock;
 use msmq::wire::{DirectName, FormatName, Guid, Protocol, Sid};
 use serde_json::json;
 
-pub use self::import::ImportArgs;
-pub(super) use self::import::PullImportArgs;
-pub(super) use self::rehearse::RehearseArgs;
-pub(super) use self::resend::ResendArgs;
+use self::import::ImportArgs;
+use self::rehearse::RehearseArgs;
+use self::resend::ResendArgs;
 use super::configuration::{ConfigArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
 use super::format_name;
@@ -40,7 +39,7 @@ use crate::directory::ldap::LdapDirectory;
 use crate::identity::Identity;
 
 /// Arguments of `route`.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Debug)]
 pub struct RouteArgs {
     /// The subcommand.
     #[command(subcommand)]
@@ -48,7 +47,7 @@ pub struct RouteArgs {
 }
 
 /// Subcommands of `route`.
-#[derive(Clone, Debug, Subcommand)]
+#[derive(Debug, Subcommand)]
 pub enum RouteCommand {
     /// Show where a message to a queue would go, with which headers, and why
     ///
@@ -61,6 +60,17 @@ pub enum RouteCommand {
         mqbridge route explain 'bridge01\\private$\\orders' --sender S-1-5-21-1-2-3-1104 --json")]
     Explain(Box<ExplainArgs>),
 
+    /// Show what a pulling route would do with the messages that wait on Windows
+    ///
+    /// The command only peeks: it takes no message, locks none and publishes nothing, so the queue's reader can keep running.
+    /// Each message passes the route's checks, conversion and routing. It needs neither a running bridge nor a broker, and
+    /// Ctrl-C ends it with the results so far. Exits with 1 if a message would fail or can't be converted.
+    #[command(after_help = "Examples:\n  \
+        mqbridge route rehearse orders\n  \
+        mqbridge route rehearse 'orders;journal' --limit 100 --body\n  \
+        mqbridge route rehearse orders --queue 'system$;deadxact' --json")]
+    Rehearse(RehearseArgs),
+
     /// Write a route file for each queue of a Windows machine, and print a checklist
     ///
     /// The script windows/inventory.ps1 writes the input file on that machine. Comments with DECIDE mark what you have
@@ -69,6 +79,14 @@ pub enum RouteCommand {
         mqbridge route import inventory.json --queue orders --queue invoices --into drafts\n  \
         mqbridge route import inventory.json --pull")]
     Import(ImportArgs),
+
+    /// Give up a takeover that waits, and send its messages as new ones
+    ///
+    /// A bridge that takes over a shared route waits until Windows has acknowledged the messages that the former bridge left in
+    /// doubt. Use this command if that will never happen. Windows may already have those messages, and then gets them twice.
+    /// Run it on the bridge that reports the problem. Exits with 1 if no takeover waits there.
+    #[command(after_help = "Examples:\n  mqbridge route resend receipts")]
+    Resend(ResendArgs),
 }
 
 /// Arguments of `route explain`.
@@ -107,53 +125,32 @@ pub struct ExplainArgs {
     /// Print one JSON object
     #[arg(long)]
     pub json: bool,
-}
-
-/// `route explain`, with what its released arguments have no field for.
-#[derive(Debug)]
-pub(super) struct ExplainRequest {
-    args: Box<ExplainArgs>,
-    encryption: ExampleEncryption,
-    /// The name as it was typed, if it can be that of a route.
-    word: Option<String>,
-}
-
-impl ExplainRequest {
-    const COMMAND: &str = "explain";
-    const ENCRYPTED: &str = "encrypted";
-
-    /// Adds `--encrypted` to the command `route`.
-    pub(super) fn augment(route: Command) -> Command {
-        let flag = Arg::new(Self::ENCRYPTED).long(Self::ENCRYPTED).action(ArgAction::SetTrue);
-        let flag = flag.help("The body is encrypted. By default it is encrypted only if the queue requires that");
-        route.mut_subcommands(
-            |command| if command.get_name() == Self::COMMAND { command.arg(flag.clone()) } else { command },
-        )
-    }
-
-    /// Returns the request if the command is `route explain`.
-    pub(super) fn of(route: &ArgMatches) -> Option<Self> {
-        let explain = route.subcommand_matches(Self::COMMAND)?;
-        let encryption =
-            if explain.get_flag(Self::ENCRYPTED) { ExampleEncryption::Always } else { ExampleEncryption::IfRequired };
-        let typed = explain.get_raw("names")?.next()?.to_str();
-        let word = typed.filter(|name| !name.contains(['=', '\\', ';'])).map(str::to_owned);
-        Some(Self { args: Box::from_arg_matches(explain).ok()?, encryption, word })
-    }
+    /// The body is encrypted. By default it is encrypted only if the queue requires that
+    #[arg(long)]
+    encrypted: bool,
 }
 
 /// The queues given on the command line, as format names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Names(pub Vec<FormatName>);
+pub struct Names {
+    queues: Vec<FormatName>,
+    /// The name as it was typed, if it can be that of a route.
+    word: Option<String>,
+}
 
 impl FromStr for Names {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         if !text.contains('=') {
-            return path_name(text).map(|name| Self(vec![name]));
+            return Ok(Self {
+                queues: vec![path_name(text)?],
+                word: (!text.contains(['\\', ';'])).then(|| text.to_owned()),
+            });
         }
-        FormatName::parse_list(text).map(Self).map_err(|error| format_name::explain(&error))
+        FormatName::parse_list(text)
+            .map(|queues| Self { queues, word: None })
+            .map_err(|error| format_name::explain(&error))
     }
 }
 
@@ -175,20 +172,19 @@ fn path_name(text: &str) -> Result<FormatName, String> {
 /// Runs `mqbridge route`.
 pub async fn run(args: RouteArgs, context: &mut CommandContext<'_>) -> Exit {
     match args.command {
-        RouteCommand::Explain(args) => {
-            run_explain(&ExplainRequest { args, encryption: ExampleEncryption::IfRequired, word: None }, context).await
-        }
-        RouteCommand::Import(args) => import::run(&args, import::RouteKind::Listening, context),
+        RouteCommand::Explain(args) => run_explain(&args, context).await,
+        RouteCommand::Rehearse(args) => args.run(context).await,
+        RouteCommand::Import(args) => import::run(&args, context),
+        RouteCommand::Resend(args) => args.run(context).await,
     }
 }
 
-pub(super) async fn run_explain(request: &ExplainRequest, context: &mut CommandContext<'_>) -> Exit {
-    let args = &request.args;
+async fn run_explain(args: &ExplainArgs, context: &mut CommandContext<'_>) -> Exit {
     let (config, snapshot, problems) = read_for(&args.config.config, context.environment, &[Secret::Directory]);
     show(&problems, context.err);
     let Some(config) = config.filter(|_| problems.is_fine()) else { return Exit::Configuration };
     let mut promises: BTreeMap<_, _> = config.promises().map(|(route, promise)| (route.to_owned(), promise)).collect();
-    match Box::pin(explain(config, snapshot, request)).await {
+    match Box::pin(explain(config, snapshot, args)).await {
         Ok((elements, notes)) => {
             let is_refused = elements.iter().any(is_refused);
             promises.retain(|route, _| elements.iter().any(|element| has_route(element, route)));
@@ -216,7 +212,7 @@ fn is_refused(element: &NameExplanation) -> bool {
 async fn explain(
     config: Settings,
     snapshot: Option<Snapshot>,
-    ExplainRequest { args, encryption, word }: &ExplainRequest,
+    args: &ExplainArgs,
 ) -> Result<(Vec<NameExplanation>, Vec<String>), String> {
     let clock = Clock::start();
     let mut notes = Vec::new();
@@ -239,10 +235,11 @@ async fn explain(
         called: args.called,
     };
     let mut elements = Vec::new();
-    for name in &args.names.0 {
-        let element = match word {
-            Some(word) => explainer.explain_word(word, name, &example, *encryption).await,
-            None => explainer.explain_with(name, &example, *encryption).await,
+    let encryption = if args.encrypted { ExampleEncryption::Always } else { ExampleEncryption::IfRequired };
+    for name in &args.names.queues {
+        let element = match &args.names.word {
+            Some(word) => explainer.explain_word(word, name, &example, encryption).await,
+            None => explainer.explain_with(name, &example, encryption).await,
         };
         let mut element = element.map_err(|why| why.to_string())?;
         if let FormatName::Direct(direct) = name {

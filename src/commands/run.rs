@@ -5,7 +5,6 @@ use std::path::Path;
 
 use clap::Args;
 
-use super::BuiltInConnectors;
 use super::configuration::{ConfigArgs, load_to_run};
 use super::context::{CommandContext, Exit, report_failure};
 use crate::daemon::{self, DaemonError, Process};
@@ -26,12 +25,7 @@ pub struct RunArgs {
 }
 
 /// Runs `mqbridge run`. `shielded` is the result of disabling core dumps and debugger access.
-pub(super) fn run(
-    args: &RunArgs,
-    built_in: &BuiltInConnectors,
-    shielded: &io::Result<()>,
-    context: &mut CommandContext<'_>,
-) -> Exit {
+pub(super) fn run(args: &RunArgs, shielded: &io::Result<()>, context: &mut CommandContext<'_>) -> Exit {
     let process = match Process::begin() {
         Ok(process) => process,
         Err(error) => return report_failure(context, &error),
@@ -40,7 +34,7 @@ pub(super) fn run(
         Ok(config) => config,
         Err(exit) => return exit,
     };
-    let log = match log::init(&config.log, built_in.chatty_log_targets, Path::new(JOURNAL_SOCKET)) {
+    let log = match log::init(&config.log, &daemon::connectors::CHATTY_LOG_TARGETS, Path::new(JOURNAL_SOCKET)) {
         Ok(log) => log,
         Err(error) => return report_failure(context, &error),
     };
@@ -52,7 +46,7 @@ pub(super) fn run(
         );
     }
     let state = if args.require_state { daemon::require_state(&config) } else { Ok(()) };
-    let outcome = state.and_then(|()| process.run_with(config, &log, built_in.make_connector));
+    let outcome = state.and_then(|()| process.run(config, &log));
     if let Err(error) = &outcome {
         tracing::error!(event = "failed", reason = %error, "mqbridge has exited: {error} -> correct that, and start it again");
     }

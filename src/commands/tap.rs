@@ -18,15 +18,9 @@ use crate::config::problem::Escaped;
 use crate::telemetry::tap::TapEvent;
 use crate::telemetry::text::counted;
 
-/// Show the messages that pass through the running bridge
-///
-/// The command shows both directions, and failed messages. It consumes nothing, and no route waits for it: if it reads
-/// too slowly, it misses messages and reports how many on standard error. It keeps running through reloads, and ends
-/// when the bridge stops.
+/// Arguments of `tap`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:\n  mqbridge tap\n  mqbridge tap orders --body --count 1\n  \
-                        mqbridge tap --json | jq 'select(.outcome == \"refused\")'")]
-pub(super) struct TapArgs {
+pub struct TapArgs {
     #[command(flatten)]
     config: ConfigArgs,
     /// Show only this route

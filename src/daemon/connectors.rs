@@ -7,14 +7,15 @@ mod entra;
 
 use std::sync::Arc;
 
+use connector_amqp091::Amqp091Connector;
+pub(crate) use connector_amqp091::CHATTY_LOG_TARGETS;
 use connector_api::{BrokerUri, Connector, CredentialSource, Credentials, Secret};
 
-use super::MakeConnector;
 use crate::config::connection_string::is_connection_string;
 use crate::config::connector::amqp10::options::ConnectorOptions;
 use crate::config::connector::is_exposed;
 use crate::config::login::{LoginError, MISPLACED_CONNECTION_STRING};
-use crate::config::{AmqpUri, AnyConnector, ConnectorConfig, Options, PasswordSource, UriSource};
+use crate::config::{AmqpUri, AnyConnector, Options, PasswordSource, UriSource};
 use crate::features::MissingFeature;
 
 /// Why a connector could not be built. The texts come from public functions that report their errors as text.
@@ -33,8 +34,8 @@ pub(crate) enum MakeConnectorError {
     #[cfg(feature = "entra")]
     #[error(transparent)]
     Entra(#[from] entra::EntraError),
-    #[error("{0}")]
-    Amqp091(String),
+    #[error(transparent)]
+    Amqp091(#[from] connector_amqp091::ConfigError),
     #[cfg(feature = "amqp10")]
     #[error(transparent)]
     Amqp10(#[from] connector_amqp10::ConfigError),
@@ -42,19 +43,19 @@ pub(crate) enum MakeConnectorError {
     Feature(#[from] MissingFeature),
 }
 
-/// Builds a connector. AMQP 0-9-1 connectors come from the factory that the binary supplies.
+/// Builds a connector.
 pub(crate) fn make(
     name: &str,
     config: AnyConnector,
     options: &Options,
-    amqp091: MakeConnector,
 ) -> Result<Arc<dyn Connector>, MakeConnectorError> {
     let options = options.connector(name);
     let uris = read_uris(&config, &options)?;
     let source = credential_source(config.clone(), options.clone(), brokers(&uris).iter().any(is_exposed));
-    let connector = match config {
+    let connector: Arc<dyn Connector> = match config {
         AnyConnector::Amqp091(config) => {
-            amqp091(name, &ConnectorConfig::Amqp091(config)).map_err(MakeConnectorError::Amqp091)?
+            let broker = config.with_uris(|_| Ok::<_, MakeConnectorError>(brokers(&uris)))?;
+            Arc::new(Amqp091Connector::for_broker(name, broker)?)
         }
         #[cfg(feature = "amqp10")]
         AnyConnector::Amqp10(config) => amqp10::make(name, config, &uris, options)?,

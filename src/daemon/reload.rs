@@ -12,7 +12,7 @@ use tokio::signal::unix::Signal;
 
 use super::keys::KeySource;
 use super::systemd::SystemdNotifier;
-use super::{MakeConnector, configuration, environment};
+use super::{configuration, environment};
 use crate::admin::reload::{ReloadReply, ReloadReport, ReloadRequests};
 use crate::bridge::operator::review::leftovers::leftovers;
 use crate::bridge::{BridgeView, Credentials, KeySlots, KeyUse, ReloadInput, ReloadPlan, Reloader, Stopping};
@@ -45,8 +45,6 @@ pub(super) struct ReloadTask {
     pub(super) view: Arc<BridgeView>,
     /// The log, whose level may change.
     pub(super) log: LogHandle,
-    /// The connector factory.
-    pub(super) make_connector: MakeConnector,
     /// Notifies systemd of reloads.
     pub(super) service: SystemdNotifier,
 }
@@ -211,13 +209,13 @@ impl ReloadTask {
 
     /// Reads and validates the configuration and keys, or returns all problems found.
     async fn read(&self, file: PathBuf) -> Result<PreparedReload, Problems> {
-        let (in_force, options, make_connector) = (self.in_force.clone(), self.options.clone(), self.make_connector);
+        let (in_force, options) = (self.in_force.clone(), self.options.clone());
         let running = match &self.directory {
             Some(DirectorySource::File(directory)) => Some(directory.clone()),
             Some(DirectorySource::Ldap { .. }) | None => None,
         };
         // The files may be on a slow network file system.
-        let reading = blocking(move || LoadedConfig::of(&file, &in_force, &options, running, make_connector)).await?;
+        let reading = blocking(move || LoadedConfig::of(&file, &in_force, &options, running)).await?;
         let config = &reading.next.config;
         let current = self.directory.as_ref().map(DirectorySource::directory);
         let directory = match &reading.directory {
@@ -248,7 +246,6 @@ impl LoadedConfig {
         in_force: &ActiveConfig,
         options_in_force: &Options,
         running: Option<FileDirectory>,
-        make_connector: MakeConnector,
     ) -> Result<Self, Problems> {
         let (settings, snapshot, problems) = configuration::read(file, &environment);
         let Some(Settings { config, options }) = settings else { return Err(problems) };
@@ -261,7 +258,7 @@ impl LoadedConfig {
             let is_changed =
                 changed.contains(&name.as_str()) || options.connector(&name) != options_in_force.connector(&name);
             // Every connector is made, as at a start, so that the reload fails whenever a start would.
-            match super::connectors::make(&name, definition, &options, make_connector) {
+            match super::connectors::make(&name, definition, &options) {
                 Ok(connector) => connectors.extend(is_changed.then_some((name, connector))),
                 Err(why) => found.push(fault(&next.config, &format!("connectors.{name}"), why.to_string())),
             }

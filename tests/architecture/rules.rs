@@ -63,7 +63,7 @@ const RULES: &[Rule] = &[
     // Each large library is confined to its module.
     ban("src", &["redb"], &["src/store"]),
     ban("src", &["lapin", "fe2o3_amqp", "rustls", "azure_core", "azure_identity", "rskrb5", "rasn_kerberos"], &[]),
-    ban("src", &["connector_amqp091"], &["src/main.rs"]),
+    ban("src", &["connector_amqp091"], &["src/daemon/connectors.rs"]),
     ban("src", &["connector_amqp10"], &["src/daemon/connectors.rs", "src/daemon/connectors/amqp10.rs"]),
     ban("src", &["connector_entra"], &["src/daemon/connectors/entra.rs"]),
     ban("src", &["mqbridge_kerberos"], &["src/features.rs"]),

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use mqbridge::commands::Invocation;
+use mqbridge::commands::Cli;
 use test_support::pages::{self, MarkdownPage};
 use test_support::shell;
 
@@ -22,7 +22,7 @@ fn every_command_in_a_block_is_one_that_the_bridge_understands() {
             }
             for words in shell::commands(&(typed.join("\n") + "\n")).into_iter().filter_map(of_the_bridge) {
                 parsed += 1;
-                if let Err(error) = Invocation::definition().try_get_matches_from(&words)
+                if let Err(error) = Cli::definition().try_get_matches_from(&words)
                     && error.use_stderr()
                 {
                     wrong.push(format!("{}:{}: {}\n{error}", page.name(), block.line, words.join(" ")));
@@ -36,7 +36,7 @@ fn every_command_in_a_block_is_one_that_the_bridge_understands() {
 
 #[test]
 fn the_help_the_readme_and_getting_started_begin_with_the_same_commands() {
-    let help = Invocation::definition().get_after_help().unwrap().to_string();
+    let help = Cli::definition().get_after_help().unwrap().to_string();
     let in_help: Vec<_> = help.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     assert!(in_help[0].starts_with("mqbridge new"), "{help}");
     for page in ["README.md", "docs/getting-started.md"] {
@@ -100,7 +100,7 @@ fn is_usage(line: &str) -> bool {
 
 /// Checks that the subcommands and options exist. Argument values are not checked.
 fn exists(arguments: &str) -> Result<(), String> {
-    let mut command = Invocation::definition();
+    let mut command = Cli::definition();
     command.build();
     let mut command = &command;
     for word in arguments.split_whitespace() {

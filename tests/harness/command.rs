@@ -2,15 +2,14 @@
 
 use std::ffi::OsString;
 
-use mqbridge::commands::{BuiltInConnectors, CommandContext, Exit, Invocation};
+use mqbridge::commands::{Cli, CommandContext, Exit};
 
 /// Returns the exit code, standard output and standard error. The environment is empty.
 pub fn run(arguments: &[&str]) -> (Exit, String, String) {
     let words = ["mqbridge"].iter().chain(arguments).map(OsString::from);
-    let built_in = BuiltInConnectors { make_connector: |_, _| Err("unused".to_owned()), chatty_log_targets: &[] };
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let mut context =
         CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: jiff::Timestamp::now() };
-    let exit = Invocation::parse(words).unwrap().execute(&built_in, &Ok(()), &mut context);
+    let exit = Cli::from_arguments(words).unwrap().execute(&Ok(()), &mut context);
     (exit, String::from_utf8(out).unwrap(), String::from_utf8(err).unwrap())
 }

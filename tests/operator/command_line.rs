@@ -3,10 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use clap::{CommandFactory, Parser};
-use mqbridge::commands::queue::QueueCommand;
+use clap::Parser;
 use mqbridge::commands::send::{Delivery, Lifetime};
-use mqbridge::commands::{Cli, Command, Exit, Invocation};
+use mqbridge::commands::{Cli, Command, Exit};
 use mqbridge::security::Cipher;
 
 fn parse(arguments: &[&str]) -> Result<Command, String> {
@@ -16,25 +15,11 @@ fn parse(arguments: &[&str]) -> Result<Command, String> {
 
 #[test]
 fn the_definitions_agree_with_each_other() {
-    Cli::command().debug_assert();
+    Cli::definition().debug_assert();
 }
 
 #[test]
-fn a_move_can_be_described_in_full() {
-    let arguments = ["queue", "move", "a", "b", "--where", "label=x", "--where", "class=0xC004", "--limit", "3"];
-    let Ok(Command::Queue(args)) =
-        parse(&[&arguments[..], &["--rate", "50", "--dry-run", "--config", "c.toml"]].concat())
-    else {
-        panic!("queue move")
-    };
-    assert_eq!(args.command.config().config, Path::new("c.toml"));
-    let QueueCommand::Move(args) = args.command else { panic!("move") };
-    assert_eq!((args.from.as_str(), args.to.as_str(), args.dry_run), ("a", "b", true));
-    assert_eq!((args.limit, args.rate), (Some(3), Some(50)));
-    assert_eq!(
-        args.conditions.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        ["label=x", "class=NACK_RECEIVE_REJECTED"]
-    );
+fn invalid_selections_are_reported() {
     for (arguments, expected) in [
         (&["move", "a"][..], "<TO>"),
         (&["move", "a", "b", "--where", "older_than=5"], "the unit is missing"),
@@ -114,8 +99,8 @@ fn invalid_message_options_are_reported() {
 fn exit_codes_have_the_documented_values() {
     assert_eq!([Exit::Done, Exit::Failed, Exit::Usage, Exit::Configuration].map(|exit| exit as u8), [0, 1, 2, 78]);
     let arguments = |last: &str| ["mqbridge".into(), last.into()];
-    assert_eq!(Invocation::parse(arguments("--nonsense")).map(drop), Err(Exit::Usage));
-    assert_eq!(Invocation::parse(arguments("--version")).map(drop), Err(Exit::Done));
+    assert_eq!(Cli::from_arguments(arguments("--nonsense")).map(drop), Err(Exit::Usage));
+    assert_eq!(Cli::from_arguments(arguments("--version")).map(drop), Err(Exit::Done));
 }
 
 #[test]

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use mqbridge::commands::Invocation;
+use mqbridge::commands::Cli;
 use test_support::shell;
-use testkit::Certificates;
 
 use crate::harness::process::mqbridge;
 use crate::harness::terminal::finish;
@@ -36,7 +35,7 @@ fn tree(folder: &Path) -> BTreeMap<PathBuf, String> {
 
 /// Such a command would reach the bridge of an installed package.
 fn relies_on_the_default_file(words: &[String]) -> bool {
-    let matches = Invocation::definition().try_get_matches_from(words).unwrap();
+    let matches = Cli::definition().try_get_matches_from(words).unwrap();
     let innermost = std::iter::successors(Some(&matches), |it| Some(it.subcommand()?.1)).last().unwrap();
     innermost.ids().any(|id| id == "config") && !words.iter().any(|word| word == "-c")
 }

@@ -6,7 +6,7 @@ use std::fs;
 use std::process::Command as Process;
 
 use clap::{ArgAction, Command};
-use mqbridge::commands::{Exit, Invocation};
+use mqbridge::commands::{Cli, Exit};
 use test_support::shell;
 
 use crate::harness::command::run;
@@ -15,7 +15,7 @@ use crate::harness::terminal::finish;
 
 /// Returns all commands with their full names, including those that only group subcommands.
 fn commands() -> Vec<(String, Command)> {
-    let mut root = Invocation::definition().disable_help_subcommand(true);
+    let mut root = Cli::definition().disable_help_subcommand(true);
     root.build();
     let mut found = vec![("mqbridge".to_owned(), root)];
     let mut next = 0;
@@ -45,7 +45,7 @@ fn every_command_has_an_example_and_every_example_can_be_typed() {
                 .collect();
             assert!(!typed.is_empty(), "{name}: {example}");
             for words in typed {
-                if let Err(error) = Invocation::definition().try_get_matches_from(&words) {
+                if let Err(error) = Cli::definition().try_get_matches_from(&words) {
                     panic!("{name}: {example}\n{words:?}\n{error}");
                 }
             }
@@ -91,7 +91,7 @@ fn an_unknown_command_gets_the_one_that_was_meant() {
     assert_means("start", "mqbridge run");
     assert_means("-c", "mqbridge COMMAND -c FILE");
     assert_means("stop", "systemctl stop mqbridge");
-    let program = Invocation::definition();
+    let program = Cli::definition();
     for (name, command) in commands().into_iter().skip(1) {
         if program.find_subcommand(command.get_name()).is_none() {
             assert_means(command.get_name(), &name);

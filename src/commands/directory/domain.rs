@@ -87,11 +87,6 @@ pub fn survey_line(base_dn: &str, survey: &DirectoryCounts) -> String {
     format!("{base_dn} at {server}: {users} with certificates, {machines}, {}\n", counted(*queues, "queue"))
 }
 
-/// Logs in to Active Directory and prints the object counts.
-pub async fn check_domain(config: &Config, ldap: &LdapConfig, context: &mut CommandContext<'_>) -> Exit {
-    check_domain_rights(&config.clone().into(), ldap, context).await
-}
-
 /// [`check_domain`], including the queues of foreign computers.
 pub(super) async fn check_domain_rights(
     config: &Settings,
@@ -99,17 +94,6 @@ pub(super) async fn check_domain_rights(
     context: &mut CommandContext<'_>,
 ) -> Exit {
     survey(config, ldap, &open(ldap), context).await.map_or_else(|exit| exit, |_| Exit::Done)
-}
-
-/// Like `check_domain`, but also tries each server and compares the bridge's names and routes with the domain.
-///
-/// Returns the problems found, which have already been printed.
-pub async fn check_domain_online(
-    config: &Config,
-    ldap: &LdapConfig,
-    context: &mut CommandContext<'_>,
-) -> (Exit, Problems) {
-    check_domain_with(&config.clone().into(), ldap, context).await
 }
 
 /// [`check_domain_online`], including the foreign computers.

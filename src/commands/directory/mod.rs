@@ -5,7 +5,7 @@ mod error;
 pub(crate) mod file;
 mod foreign;
 mod initial;
-pub(super) mod public_key;
+mod public_key;
 pub(crate) mod register;
 pub(crate) mod registration;
 pub(crate) mod verify;
@@ -16,6 +16,7 @@ use serde_json::{Map, Value};
 
 use self::domain::{check_domain_rights, run_show};
 use self::file::{DirectoryFileCommand, directory};
+use self::public_key::PublicKeyArgs;
 use self::register::RegisterArgs;
 use self::verify::VerifyArgs;
 use super::context::{CommandContext, Exit};
@@ -49,6 +50,11 @@ pub enum DirectoryCommand {
     /// Exits with 0 if they can do everything, and with 1 if something is missing, wrong or unreadable.
     #[command(after_help = "Example:\n  mqbridge directory verify --config /etc/mqbridge/mqbridge.toml")]
     Verify(VerifyArgs),
+    /// Print the public key of a machine as PEM, for a publisher that encrypts for it
+    ///
+    /// This is the machine's key for AES, from the directory file or from Active Directory.
+    #[command(after_help = "Example:\n  mqbridge directory public-key win01 > win01.pub")]
+    PublicKey(PublicKeyArgs),
 }
 
 /// Runs `mqbridge directory`.
@@ -57,11 +63,12 @@ pub(super) async fn run(args: &DirectoryArgs, context: &mut CommandContext<'_>) 
         DirectoryCommand::File(command) => run_directory(command, context).await,
         DirectoryCommand::Register(args) => register::run(args, context).await,
         DirectoryCommand::Verify(args) => verify::run(args, context).await,
+        DirectoryCommand::PublicKey(args) => args.run(context).await,
     }
 }
 
 /// Runs `check` and `show` against Active Directory if that is configured, and everything else on the directory file.
-pub async fn run_directory(command: &DirectoryFileCommand, context: &mut CommandContext<'_>) -> Exit {
+async fn run_directory(command: &DirectoryFileCommand, context: &mut CommandContext<'_>) -> Exit {
     let (args, shows) = match command {
         DirectoryFileCommand::Check(args) => (args, false),
         DirectoryFileCommand::Show(args) => (args, true),

@@ -63,11 +63,6 @@ pub struct RegisterArgs {
     pub json: bool,
 }
 
-/// Runs `directory register --ldif` without querying the directory. `--site` must give GUIDs.
-pub fn print_ldif(config: &Config, args: &RegisterArgs, context: &mut CommandContext<'_>) -> Exit {
-    print_ldif_for(&config.clone().into(), args, site_guids(args), InitialChanges::default(), context)
-}
-
 /// Parses the values of `--site` as GUIDs. Fails if there are none.
 fn site_guids(args: &RegisterArgs) -> Result<Vec<Guid>, RegistrationError> {
     if args.sites.is_empty() {

@@ -6,41 +6,19 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use clap::{ArgMatches, Args, Command, FromArgMatches};
 use jiff::Timestamp;
 use msmq::wire::Guid;
 use serde_json::json;
 
-use super::{InitArgs, make};
-use crate::commands::configuration::load_for_keys;
-use crate::commands::context::{CommandContext, Exit, report_failure};
+use super::make;
 use crate::commands::output::CommandOutput;
 use crate::config::Config;
 use crate::config::files::{MAX_FILE_SIZE, read_any};
 use crate::daemon::{DaemonError, STORE_FILE, require_finished_restore};
 use crate::identity::{IDENTITY_FILE, IdentityError, read_guid};
 
-#[derive(Args, Debug)]
-#[command(about = None, long_about = None)]
-struct Flags {
-    /// Create the state only if the bridge has never had one. A container can run this before every start
-    #[arg(long, conflicts_with = "id")]
-    if_new: bool,
-    /// With --if-new: record the identity in this file, outside the state directory. While the file exists, an empty
-    /// state directory counts as lost, and the command fails
-    #[arg(long, value_name = "FILE", requires = "if_new")]
-    record: Option<PathBuf>,
-}
-
-/// Arguments of `init --if-new`.
-#[derive(Debug)]
-pub(in crate::commands) struct FirstStartArgs {
-    init: InitArgs,
-    record: Option<PathBuf>,
-}
-
 #[derive(Debug, thiserror::Error)]
-enum FirstStartError {
+pub(super) enum FirstStartError {
     #[error(
         "{} holds no identity, but {} shows that this bridge has had one, so its state is lost or not mounted. Mount the \
          volume that holds it, or restore a backup with: mqbridge store restore. To start as a new queue manager, without \
@@ -63,35 +41,11 @@ enum FirstStartError {
     Create(String),
 }
 
-impl FirstStartArgs {
-    /// Adds the flags to the command `init`, whose released arguments have no fields for them.
-    pub(in crate::commands) fn augment(init: Command) -> Command {
-        let (about, long_about) = (init.get_about().cloned(), init.get_long_about().cloned());
-        Flags::augment_args(init).about(about.unwrap_or_default()).long_about(long_about.unwrap_or_default())
-    }
-
-    /// Returns the arguments if the command has `--if-new`.
-    pub(in crate::commands) fn of(init: &ArgMatches) -> Option<Self> {
-        let Flags { record, .. } = Flags::from_arg_matches(init).ok().filter(|flags| flags.if_new)?;
-        Some(Self { init: InitArgs::from_arg_matches(init).ok()?, record })
-    }
-
-    pub(in crate::commands) fn run(&self, context: &mut CommandContext<'_>) -> Exit {
-        let config = match load_for_keys(&self.init.config.config, context) {
-            Ok(config) => config,
-            Err(exit) => return exit,
-        };
-        match prepare(&config, self.record.as_deref(), context.now) {
-            Ok(output) => {
-                output.print(self.init.json, context.out);
-                Exit::Done
-            }
-            Err(error) => report_failure(context, &error),
-        }
-    }
-}
-
-fn prepare(config: &Config, record: Option<&Path>, now: Timestamp) -> Result<CommandOutput, FirstStartError> {
+pub(super) fn prepare(
+    config: &Config,
+    record: Option<&Path>,
+    now: Timestamp,
+) -> Result<CommandOutput, FirstStartError> {
     let state_dir = &config.queue_manager.state_dir;
     if let Some(record) = record.filter(|record| is_inside(record, state_dir)) {
         return Err(FirstStartError::RecordInside(record.to_owned()));

@@ -2,15 +2,16 @@
 
 mod first_start;
 
+use std::path::PathBuf;
+
 use clap::Args;
 use jiff::Timestamp;
 use msmq::wire::Guid;
 use serde_json::json;
 
-pub(super) use self::first_start::FirstStartArgs;
 use super::configuration::{ConfigArgs, load_for_keys as load};
 use super::context::{CommandContext, Exit, report_failure};
-use super::output::CommandOutput;
+use super::output::{CommandOutput, conclude};
 use crate::config::Config;
 use crate::daemon::state::{LOST_FILE, give_store_to_bridge, note_replaced};
 use crate::daemon::{STORE_FILE, require_finished_restore, store_options};
@@ -30,6 +31,13 @@ pub struct InitArgs {
     /// Print one JSON object
     #[arg(long)]
     pub json: bool,
+    /// Create the state only if the bridge has never had one. A container can run this before every start
+    #[arg(long, conflicts_with = "id")]
+    pub if_new: bool,
+    /// With --if-new: record the identity in this file, outside the state directory. While the file exists, an empty
+    /// state directory counts as lost, and the command fails
+    #[arg(long, value_name = "FILE", requires = "if_new")]
+    pub record: Option<PathBuf>,
 }
 
 /// Runs `mqbridge init`: creates the state directory, identity and key if they are missing. With `--id`, also adopts a
@@ -39,6 +47,9 @@ pub fn run(args: &InitArgs, context: &mut CommandContext<'_>) -> Exit {
         Ok(config) => config,
         Err(exit) => return exit,
     };
+    if args.if_new {
+        return conclude(first_start::prepare(&config, args.record.as_deref(), context.now), args.json, context);
+    }
     let repairs = repair_modes(&config.queue_manager.state_dir, &configured_keys(&config.keys));
     let changed = repairs.done.iter().map(|change| format!("changed the mode of {change}"));
     for line in changed.chain(repairs.errors) {

@@ -3,15 +3,14 @@
 
 use std::io::ErrorKind;
 
-use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
 use serde_json::json;
 
 use super::RetireArgs;
 use crate::admin::socket::ControlError;
 use crate::bridge::{KeyMatcher, KeyUse};
 use crate::commands::configuration::load_for_keys;
-use crate::commands::context::{CommandContext, Exit, report_failure};
-use crate::commands::output::CommandOutput;
+use crate::commands::context::{CommandContext, Exit};
+use crate::commands::output::{CommandOutput, conclude};
 use crate::commands::status::ask_full_status;
 use crate::commands::store::StoreCommandError;
 use crate::commands::store::reading::read_store;
@@ -19,9 +18,6 @@ use crate::config::problem::Escaped;
 use crate::config::{Config, StatePaths};
 use crate::daemon::STORE_FILE;
 use crate::identity::{FormerKeySelector, Identity, IdentityError, LastCopy, RotationError};
-
-const RETIRE: &str = "retire";
-const FORCE: &str = "force";
 
 #[derive(Debug, thiserror::Error)]
 enum RetireError {
@@ -39,44 +35,23 @@ enum RetireError {
     Unchecked(#[from] StoreCommandError),
     #[error("no stored message needs the key, and no sender is using it, but {0}")]
     Configured(RotationError),
-    #[error("the runtime can't be started: {0}")]
-    Runtime(#[from] std::io::Error),
 }
 
-/// Adds `--force` to the command `key`, whose released arguments have no field for it.
-pub(in crate::commands) fn augment(key: Command) -> Command {
-    let flag = Arg::new(FORCE).long(FORCE).action(ArgAction::SetTrue);
-    let flag = flag
-        .help("Delete the key without a check or a copy. Nobody can then read the messages that are encrypted for it");
-    key.mut_subcommands(|command| if command.get_name() == RETIRE { command.arg(flag.clone()) } else { command })
-}
-
-/// Returns the arguments if the command is `key retire --force`.
-pub(in crate::commands) fn forced(key: &ArgMatches) -> Option<RetireArgs> {
-    RetireArgs::from_arg_matches(key.subcommand_matches(RETIRE).filter(|retire| retire.get_flag(FORCE))?).ok()
-}
-
-pub(in crate::commands) fn run(args: &RetireArgs, is_forced: bool, context: &mut CommandContext<'_>) -> Exit {
+pub(super) async fn run(args: &RetireArgs, context: &mut CommandContext<'_>) -> Exit {
     let config = match load_for_keys(&args.config.config, context) {
         Ok(config) => config,
         Err(exit) => return exit,
     };
     let former =
         args.file.clone().map_or(FormerKeySelector::Number(args.former.unwrap_or_default()), FormerKeySelector::File);
-    match retire(&config, &former, is_forced) {
-        Ok(output) => {
-            output.print(args.json, context.out);
-            Exit::Done
-        }
-        Err(error) => report_failure(context, &error),
-    }
+    conclude(retire(&config, &former, args.force).await, args.json, context)
 }
 
-fn retire(config: &Config, former: &FormerKeySelector, is_forced: bool) -> Result<CommandOutput, RetireError> {
+async fn retire(config: &Config, former: &FormerKeySelector, is_forced: bool) -> Result<CommandOutput, RetireError> {
     let state = StatePaths::of(config);
     let mut copy = None;
     if !is_forced && let Some(last) = LastCopy::find(&state.directory, &config.keys, former)? {
-        require_unused(&last, &state)?;
+        require_unused(&last, &state).await?;
         if last.is_configured {
             return Err(RetireError::Configured(RotationError::ConfiguredFormer(last.file)));
         }
@@ -102,16 +77,11 @@ fn retire(config: &Config, former: &FormerKeySelector, is_forced: bool) -> Resul
 }
 
 /// Fails if a stored message or a sender needs the key.
-fn require_unused(last: &LastCopy, state: &StatePaths) -> Result<(), RetireError> {
-    let check = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        // The senders come last, because reading the store can take minutes.
-        let uses = [runtime.block_on(use_in_store(last, state))?, runtime.block_on(use_by_senders(last, state))?];
-        let uses: Vec<_> = uses.into_iter().flatten().collect();
-        if uses.is_empty() { Ok(()) } else { Err(RetireError::Needed(uses)) }
-    };
-    // Programs may call the released `key::run` within a runtime, on whose thread no other can be started.
-    std::thread::scope(|scope| scope.spawn(check).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+async fn require_unused(last: &LastCopy, state: &StatePaths) -> Result<(), RetireError> {
+    // The senders come last, because reading the store can take minutes.
+    let uses = [use_in_store(last, state).await?, use_by_senders(last, state).await?];
+    let uses: Vec<_> = uses.into_iter().flatten().collect();
+    if uses.is_empty() { Ok(()) } else { Err(RetireError::Needed(uses)) }
 }
 
 /// Describes the stored messages that are encrypted for the key, if there are any.

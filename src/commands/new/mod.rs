@@ -26,15 +26,9 @@ use crate::config::public_file;
 
 const MSMQ_PORT: u16 = 1801;
 
-/// Write a working configuration, and show the next commands
-///
-/// The default has routes in both directions, listens on 127.0.0.1 only, and expects RabbitMQ on this machine. Other templates may
-/// listen on all addresses. If one of the files exists already, the command writes none.
+/// Arguments of `new`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:\n  mqbridge new\n  \
-                        mqbridge new first --broker 'amqp://mqbridge:${RABBIT_PASSWORD}@rabbit1:5672/%2f' --listen 0.0.0.0:1801\n  \
-                        mqbridge new pilot --template pilot")]
-pub(super) struct NewArgs {
+pub struct NewArgs {
     /// The folder for the files. It is created if it is missing
     #[arg(value_name = "DIR", default_value = ".")]
     folder: PathBuf,

@@ -18,7 +18,7 @@ use super::output::write_escaped;
 use crate::config::machines::{MachineLogin, PullSource};
 use crate::version::VERSION;
 
-// The flags of a command that can write a report. A doc comment would replace the command's own help.
+/// The flags of a command that can write a report.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct ReportArgs {
     /// Write a new file for a bug report: the versions, each step of the remote reads, and the structure of unreadable
@@ -47,7 +47,6 @@ impl ReportArgs {
     pub(super) const fn is_wanted(&self) -> bool {
         self.report.is_some()
     }
-
     /// Fails if the file exists or its folder does not, so that no login is spent on a report that can't be written.
     pub(super) fn check(&self, context: &mut CommandContext<'_>) -> Result<(), Exit> {
         let Some(file) = &self.report else { return Ok(()) };

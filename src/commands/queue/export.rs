@@ -16,8 +16,8 @@ use crate::commands::output::{CommandOutput, escaped_line};
 use crate::commands::progress::Progress;
 use crate::telemetry::text::counted;
 
-pub(super) async fn run(job: &QueueJob, socket: &Path, context: &mut CommandContext<'_>) -> Done {
-    let (queue, file) = (&job.order.queue, job.file.as_deref().unwrap_or_else(|| Path::new("")));
+pub(super) async fn run(job: &QueueJob, file: &Path, socket: &Path, context: &mut CommandContext<'_>) -> Done {
+    let queue = &job.order.queue;
     let failed = |error: io::Error| format!("{} can't be written: {error}", file.display());
     let progress = Progress::begin(Progress::total(socket, queue).await);
     let (mut interruption, mut conversation) = (Interruption::listen()?, client::begin(socket, &job.order).await?);

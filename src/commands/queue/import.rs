@@ -5,9 +5,10 @@ use std::path::Path;
 use futures_util::FutureExt;
 use serde_json::json;
 
+use super::args::ImportArgs;
 use super::client::{self, Interruption};
 use super::import_error::ImportFileError;
-use super::{Done, QueueFileArgs, export_file, packet_file, report};
+use super::{Done, export_file, packet_file, report};
 use crate::admin::queues::record;
 use crate::admin::socket::{ControlClient, Request, ResponseLine};
 use crate::bridge::{ImportCounts, OperationCounts};
@@ -36,8 +37,8 @@ impl ImportFile {
     }
 }
 
-pub(super) async fn run(socket: &Path, args: QueueFileArgs, context: &mut CommandContext<'_>) -> Done {
-    let QueueFileArgs { queue, file, json, .. } = args;
+pub(super) async fn run(socket: &Path, args: ImportArgs, context: &mut CommandContext<'_>) -> Done {
+    let ImportArgs { queue, file, json, .. } = args;
     let shown = file.display();
     let now = u64::try_from(context.now.as_second()).unwrap_or(0);
     let ImportFile { head, messages, lines } =

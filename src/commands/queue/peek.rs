@@ -14,7 +14,7 @@ use crate::commands::files::write_new_private;
 use crate::commands::output::write_escaped;
 use crate::telemetry::text::counted;
 
-pub(super) async fn run(job: &QueueJob, socket: &Path, context: &mut CommandContext<'_>) -> Done {
+pub(super) async fn run(job: &QueueJob, file: Option<&Path>, socket: &Path, context: &mut CommandContext<'_>) -> Done {
     let mut conversation = client::begin(socket, &job.order).await?;
     let (mut shown, mut last) = (0, None);
     let left = loop {
@@ -43,10 +43,10 @@ pub(super) async fn run(job: &QueueJob, socket: &Path, context: &mut CommandCont
     job.report_nothing_read(shown, context);
     let queue = &job.order.queue;
     if left > 0 {
-        let hint = if job.file.is_some() { "--where id=ID to choose another" } else { "--limit to show more" };
+        let hint = if file.is_some() { "--where id=ID to choose another" } else { "--limit to show more" };
         let _ = write_escaped!(context.err, "mqbridge: {} more in {queue}; use {hint}", counted(left, "message"));
     }
-    let Some(file) = &job.file else { return Ok(Exit::Done) };
+    let Some(file) = file else { return Ok(Exit::Done) };
     let (row, body) = last.ok_or("no body was saved")?;
     let body = body.and_then(|body| Base64::decode_vec(&body).ok());
     let body = body.ok_or("the packet can't be read, so it has no body; mqbridge queue export saves all of it")?;

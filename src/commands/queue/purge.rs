@@ -16,9 +16,9 @@ use crate::commands::output::{CommandOutput, escaped_line};
 use crate::config::problem::Escaped;
 use crate::telemetry::text::counted;
 
-pub(super) async fn run(job: &QueueJob, socket: &Path, context: &mut CommandContext<'_>) -> Done {
+pub(super) async fn run(job: &QueueJob, is_confirmed: bool, socket: &Path, context: &mut CommandContext<'_>) -> Done {
     let QueueOrder { queue, dry_run, .. } = &job.order;
-    if !job.is_confirmed && !dry_run {
+    if !is_confirmed && !dry_run {
         confirm(&job.order, socket, context).await?;
     }
     let Outcome { result, completion } = client::follow(socket, &job.order, "removed").await?;

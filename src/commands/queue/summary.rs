@@ -24,11 +24,11 @@ struct Failures {
     unreadable: u64,
 }
 
-pub(super) async fn run(job: &QueueJob, socket: &Path, context: &mut CommandContext<'_>) -> Done {
+pub(super) async fn run(job: &QueueJob, config: &Path, socket: &Path, context: &mut CommandContext<'_>) -> Done {
     let Outcome { result, completion } = client::follow(socket, &job.order, "counted").await?;
     let failures: Failures = client::understood(result, socket)?;
     let is_unmatched = failures.messages == 0 && !job.order.conditions.is_empty();
-    let text = if is_unmatched { String::new() } else { render(&failures, &job.config.config, context.now) };
+    let text = if is_unmatched { String::new() } else { render(&failures, config, context.now) };
     CommandOutput::new(text, json!(failures)).print(job.json, context.out);
     let exit = report(&OperationCounts { unreadable: failures.unreadable, ..OperationCounts::default() }, context);
     completion?;

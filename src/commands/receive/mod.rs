@@ -21,15 +21,9 @@ use super::output::json_line;
 use crate::security::Keyring;
 use crate::telemetry::text::counted;
 
-/// Act as an MSMQ machine: print the messages that arrive, and discard them
-///
-/// For trying routes without Windows. The command needs no configuration. It accepts every message for every queue name, and
-/// acknowledges it after printing it. The sender then deletes the message, so do not point production traffic here. Signatures
-/// are checked against the certificate in the message, not against a directory.
+/// Arguments of `receive`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:\n  mqbridge receive\n  mqbridge receive --count 1 --key billing.pem\n  \
-                        mqbridge receive --listen 0.0.0.0:1801 --json | jq -r .body")]
-pub(super) struct ReceiveArgs {
+pub struct ReceiveArgs {
     /// The IP address and TCP port to listen on. Port 0 selects a free one
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:1802")]
     listen: SocketAddr,

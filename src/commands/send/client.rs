@@ -160,12 +160,6 @@ pub enum SendError {
 /// How long to wait for the last acknowledgments to be written when the session closes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Sends the messages and waits until they are acknowledged: express ones as received, recoverable ones as stored,
-/// transactional ones as accepted in order.
-pub async fn send(request: &SendRequest, clock: Clock) -> Result<Sent, SendError> {
-    deliver(request, clock).await.map(|(sent, _)| sent)
-}
-
 /// Like `send`, but also returns whether all messages are known to be in their queue. If not, some may have been
 /// refused.
 pub(super) async fn deliver(request: &SendRequest, clock: Clock) -> Result<(Sent, bool), SendError> {

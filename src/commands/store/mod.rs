@@ -15,24 +15,14 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
 use crate::config::{self, Config, Problems, Secret, StatePaths};
 
-/// Back up, restore, verify and salvage the state of this queue manager
+/// Arguments of `store`.
 #[derive(Args, Debug)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  mqbridge store backup /var/backups/mqbridge.tar\n  mqbridge store verify"
-)]
-pub(super) struct StoreArgs {
+pub struct StoreArgs {
     #[command(subcommand)]
     command: StoreCommand,
     /// Whether the system-wide configuration is used only because nothing names another.
     #[arg(skip)]
-    is_config_assumed: bool,
-}
-
-impl StoreArgs {
-    pub(super) fn with_assumed_config(self, is_config_assumed: bool) -> Self {
-        Self { is_config_assumed, ..self }
-    }
+    pub(super) is_config_assumed: bool,
 }
 
 #[derive(Debug, Subcommand)]

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use mqbridge::commands::Invocation;
+use mqbridge::commands::Cli;
 
 use crate::harness::process::mqbridge;
 use crate::harness::terminal::finish;
@@ -53,7 +53,7 @@ fn repository_path(text: &str) -> Option<&str> {
 
 #[test]
 fn no_help_names_a_file_of_the_repository() {
-    let mut commands = vec![Invocation::definition()];
+    let mut commands = vec![Cli::definition()];
     while let Some(mut command) = commands.pop() {
         let help = command.render_long_help().to_string();
         assert_eq!(repository_path(&help), None, "{}", command.get_name());

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
 
-use mqbridge::commands::{BuiltInConnectors, CommandContext, Exit, Invocation};
+use mqbridge::commands::{Cli, CommandContext, Exit};
 
 pub fn store(input: &[u8]) {
     let home = tempfile::tempdir().unwrap();
@@ -23,10 +23,9 @@ pub fn store(input: &[u8]) {
 
 fn run(command: &str, config: &Path) -> (Exit, String) {
     let words = ["mqbridge", "store", command, "--config"].map(OsString::from).into_iter().chain([config.into()]);
-    let built_in = BuiltInConnectors { make_connector: |_, _| Err("unused".to_owned()), chatty_log_targets: &[] };
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let mut surroundings =
         CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: jiff::Timestamp::UNIX_EPOCH };
-    let exit = Invocation::parse(words).unwrap().execute(&built_in, &Ok(()), &mut surroundings);
+    let exit = Cli::from_arguments(words).unwrap().execute(&Ok(()), &mut surroundings);
     (exit, String::from_utf8([out, err].concat()).unwrap())
 }

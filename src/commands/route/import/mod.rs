@@ -8,7 +8,7 @@ mod route_file;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 
@@ -40,40 +40,9 @@ pub struct ImportArgs {
     /// Print one JSON object
     #[arg(long)]
     pub json: bool,
-}
-
-/// Arguments of `route import --pull`.
-#[derive(Debug)]
-pub(in crate::commands) struct PullImportArgs(ImportArgs);
-
-impl PullImportArgs {
-    const FLAG: &str = "pull";
-
-    /// Adds the flag to the command `route`, whose released arguments have no field for it.
-    pub(in crate::commands) fn augment(route: Command) -> Command {
-        let flag = Arg::new(Self::FLAG).long(Self::FLAG).action(ArgAction::SetTrue).help(
-            "Write routes that pull from the queues on Windows, and print the machine's section for mqbridge.toml",
-        );
-        route
-            .mut_subcommands(|command| if command.get_name() == "import" { command.arg(flag.clone()) } else { command })
-    }
-
-    /// Returns the arguments if the command is `route import --pull`.
-    pub(in crate::commands) fn of(route: &ArgMatches) -> Option<Self> {
-        let import = route.subcommand_matches("import").filter(|import| import.get_flag(Self::FLAG))?;
-        ImportArgs::from_arg_matches(import).ok().map(Self)
-    }
-
-    pub(in crate::commands) fn run(&self, context: &mut CommandContext<'_>) -> Exit {
-        run(&self.0, RouteKind::Pulling, context)
-    }
-}
-
-/// How the imported routes get their messages.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum RouteKind {
-    Listening,
-    Pulling,
+    /// Write routes that pull from the queues on Windows, and print the machine's section for mqbridge.toml
+    #[arg(long)]
+    pull: bool,
 }
 
 #[derive(Serialize)]
@@ -89,7 +58,7 @@ struct SkippedQueue {
     why: String,
 }
 
-pub(super) fn run(args: &ImportArgs, kind: RouteKind, context: &mut CommandContext<'_>) -> Exit {
+pub(super) fn run(args: &ImportArgs, context: &mut CommandContext<'_>) -> Exit {
     let shown = args.file.display();
     let inventory = match Inventory::read(&args.file) {
         Ok(inventory) => inventory,
@@ -100,7 +69,7 @@ pub(super) fn run(args: &ImportArgs, kind: RouteKind, context: &mut CommandConte
         return report_failure(context, &why);
     }
     let (mut routes, mut left_out, mut queues) = (Vec::new(), Vec::new(), Vec::new());
-    let section = (kind == RouteKind::Pulling).then(|| MachineSection::of(&inventory.machine));
+    let section = args.pull.then(|| MachineSection::of(&inventory.machine));
     // Many machines may have a queue of the same name.
     let prefix = section.as_ref().map_or_default(|section| format!("{}-", section.name));
     let names = route_file::names(&inventory.queues, &prefix).into_iter().zip(route_file::names(&inventory.queues, ""));

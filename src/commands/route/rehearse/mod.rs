@@ -4,7 +4,7 @@ mod outcome;
 
 use std::io;
 
-use clap::{ArgMatches, Args, Command, FromArgMatches};
+use clap::Args;
 use msmq::net::{Clock, RemoteTrace};
 use msmq::wire::Guid;
 use serde_json::json;
@@ -23,19 +23,9 @@ use crate::config::{Secret, Settings};
 use crate::daemon::configuration::read_for;
 use crate::directory::file::Snapshot;
 
-const REHEARSE: &str = "rehearse";
-
-/// Show what a pulling route would do with the messages that wait on Windows
-///
-/// The command only peeks: it takes no message, locks none and publishes nothing, so the queue's reader can keep running.
-/// Each message passes the route's checks, conversion and routing. It needs neither a running bridge nor a broker, and
-/// Ctrl-C ends it with the results so far. Exits with 1 if a message would fail or can't be converted.
+/// Arguments of `route rehearse`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:\n  \
-    mqbridge route rehearse orders\n  \
-    mqbridge route rehearse 'orders;journal' --limit 100 --body\n  \
-    mqbridge route rehearse orders --queue 'system$;deadxact' --json")]
-pub(in crate::commands) struct RehearseArgs {
+pub struct RehearseArgs {
     #[command(flatten)]
     config: ConfigArgs,
     /// A route with from.machine. With a suffix, as in 'orders;journal', the messages come from the journal or a sub-queue
@@ -70,18 +60,7 @@ enum RehearseError {
 }
 
 impl RehearseArgs {
-    /// Adds the subcommand to `route`, whose released enum has no variant for it.
-    pub(in crate::commands) fn augment(route: Command) -> Command {
-        let beside = route.find_subcommand("explain").map_or(0, Command::get_display_order);
-        route.subcommand(Self::augment_args(Command::new(REHEARSE)).display_order(beside))
-    }
-
-    /// Returns the arguments if the command is `route rehearse`.
-    pub(in crate::commands) fn of(route: &ArgMatches) -> Option<Self> {
-        Self::from_arg_matches(route.subcommand_matches(REHEARSE)?).ok()
-    }
-
-    pub(in crate::commands) async fn run(&self, context: &mut CommandContext<'_>) -> Exit {
+    pub(super) async fn run(&self, context: &mut CommandContext<'_>) -> Exit {
         let machine = RemoteTarget::machine_in(&self.config.config, &self.route, context);
         let secrets: Vec<_> = machine.as_deref().map(Secret::Machine).into_iter().chain([Secret::Directory]).collect();
         let (config, snapshot, problems) = read_for(&self.config.config, context.environment, &secrets);

@@ -135,7 +135,8 @@ mod tests {
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let now = jiff::Timestamp::UNIX_EPOCH;
         let context = &mut CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now };
-        assert_eq!(init::run(&InitArgs { config: args(&first).config, id: None, json: false }, context), Exit::Done);
+        let init = InitArgs { config: args(&first).config, id: None, json: false, if_new: false, record: None };
+        assert_eq!(init::run(&init, context), Exit::Done);
         assert!(super::super::backup::run(&backup, &args(&first), context).await.is_ok());
 
         let refusal = run(&backup, &args(&system), true, context).await.err().unwrap().to_string();
