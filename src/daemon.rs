@@ -29,7 +29,7 @@ use crate::admin::http::Endpoint;
 use crate::admin::page::{Page, PageOptions};
 use crate::admin::socket::{ControlHandler, ControlSocket, SocketError};
 use crate::bridge::{BacklogWarnings, Bridge, BridgeParts, StartError};
-use crate::config::{ActiveConfig, Config, DirectoryConfig, FileFingerprints, Options, Problems, Settings};
+use crate::config::{ActiveConfig, Config, DirectoryConfig, FileFingerprints, Problems};
 use crate::directory::file::FileDirectory;
 use crate::identity::{IDENTITY_FILE, IdentityError};
 use crate::store::{StoreError, StoreOptions};
@@ -171,23 +171,18 @@ impl Process {
     }
 
     /// Runs a bridge until SIGTERM or SIGINT.
-    pub fn run(self, settings: Settings, log: &LogHandle) -> Result<(), DaemonError> {
+    pub fn run(self, config: Config, log: &LogHandle) -> Result<(), DaemonError> {
         let Self { runtime, hangup } = self;
-        log.apply(&settings.config, &settings.options);
-        let places = places(settings.queue_manager.max_sessions);
-        let result = runtime.block_on(serve(settings, places, hangup, log));
+        log.apply(&config);
+        let places = places(config.queue_manager.max_sessions);
+        let result = runtime.block_on(serve(config, places, hangup, log));
         // A pending DNS lookup must not delay the exit.
         runtime.shutdown_timeout(Duration::from_secs(2));
         result
     }
 }
 
-async fn serve(
-    Settings { config, options }: Settings,
-    places: SessionLimits,
-    hangup: Signal,
-    log: &LogHandle,
-) -> Result<(), DaemonError> {
+async fn serve(config: Config, places: SessionLimits, hangup: Signal, log: &LogHandle) -> Result<(), DaemonError> {
     let mut signals = Signals::listen()?;
     let service = SystemdNotifier::of_environment();
     let manager = &config.queue_manager;
@@ -199,7 +194,7 @@ async fn serve(
     let State { guid, store, lost } = State::open(&config, cache_dir).await?;
     // Record the referenced files before they are used, so that the next reload detects any change in between.
     let contents = FileFingerprints::read(&config);
-    let connectors = connectors(&config, &options)?;
+    let connectors = connectors(&config)?;
     let clock = Clock::start();
     let known = open_directory_source(&config, clock)?;
     let source = KeySource::of(&config);
@@ -227,11 +222,10 @@ async fn serve(
         clock,
         chance: rand::random::<f64>,
     };
-    let mut bridge = Bridge::start_with(parts, &options).await?;
+    let mut bridge = Bridge::start(parts).await?;
     bridge.refit().counters().set_lost_state(lost);
     let reload = ReloadTask {
         in_force,
-        options,
         directory: known,
         keys: source,
         slots: bridge.keys(),
@@ -275,11 +269,11 @@ async fn serve(
     Ok(result?)
 }
 
-fn connectors(config: &Config, options: &Options) -> Result<BTreeMap<String, Arc<dyn Connector>>, DaemonError> {
-    let made = config.all_connectors().into_iter().map(|(name, definition)| {
-        let connector = connectors::make(&name, definition, options);
+fn connectors(config: &Config) -> Result<BTreeMap<String, Arc<dyn Connector>>, DaemonError> {
+    let made = config.connectors.iter().map(|(name, definition)| {
+        let connector = connectors::make(name, definition);
         let connector = connector.map_err(|why| DaemonError::Connector { name: name.clone(), why: why.to_string() })?;
-        Ok((name, connector))
+        Ok((name.clone(), connector))
     });
     made.collect()
 }

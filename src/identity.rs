@@ -32,7 +32,7 @@ pub(crate) use rotation::LastCopy;
 pub use rotation::{FormerKeySelector, KeyLock, RetiredKey, RotationError, RotationResult, new_key_file};
 use serde::{Deserialize, Serialize};
 
-use crate::config::files::{MAX_FILE_SIZE, read_any};
+use crate::config::reading::files::{MAX_FILE_SIZE, read_any};
 use crate::security::{KeyError, Keyring, PrivateKey, Provider};
 
 /// Name of the file in the state directory that holds the GUID.

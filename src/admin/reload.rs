@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::bridge::{ChangedNames, KeyUse, ReloadChanges, Stopping};
-use crate::config::problem::{PROBLEMS_SHOWN, omitted};
+use crate::config::reading::problem::{PROBLEMS_SHOWN, omitted};
 use crate::config::{LogLevel, Problem, Problems};
 
 /// The reply channel of a reload request.

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use super::socket::JsonLines;
 use crate::bridge::BridgeView;
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::telemetry::tap::{BufferedTapEvent, TapEvent, TapReader};
 
 /// Bytes that are encoded and written at once.

@@ -23,12 +23,11 @@ pub(crate) use encryption::stored::KeyMatcher;
 pub(crate) use from_msmq::pulling::probe::{BrowsedQueue, ProbeError, QueueProbe};
 pub use from_msmq::receiving::ingress::Ingress;
 pub(crate) use operator::explain::{
-    Breakdown, ExampleEncryption, Extremes, Rehearsal, RehearsalFindings, RehearsedMessage, RouteDescription,
-    StoredNames,
+    Breakdown, Extremes, Rehearsal, RehearsalFindings, RehearsedMessage, RouteDescription,
 };
 pub use operator::explain::{
-    Example, ExampleDelivery, ExampleOutcome, ExplainError, ExplainedProperty, Explainer, ExplanationRow,
-    NameExplanation, Verdict,
+    Example, ExampleDelivery, ExampleEncryption, ExampleOutcome, ExplainError, ExplainedProperty, Explainer,
+    ExplanationRow, NameExplanation, StoredNames, Verdict,
 };
 pub use operator::queue_admin::{
     BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, ImportCounts, Move, MoveRequest,
@@ -77,4 +76,4 @@ pub use tracking::queues::outgoing::OutgoingQueues;
 pub use tracking::queues::outgoing::state::OutgoingState;
 pub use tracking::queues::outgoing::status::OutgoingStatus;
 
-pub use crate::config::own_names::{OwnName, OwnNames};
+pub use crate::config::names::own_names::{OwnName, OwnNames};

@@ -21,10 +21,7 @@ use super::directory::domain::check_domain_with;
 use super::layout::wrapped;
 use super::output::{said_as_json, write_escaped};
 use super::problem_report::ReportArgs;
-use crate::config::{
-    Acknowledge, Config, DirectoryConfig, Privacy, Problem, Problems, Route, SecurityMode, Settings, Severity,
-    SummaryScope,
-};
+use crate::config::{Acknowledge, Config, DirectoryConfig, Privacy, Problem, Problems, Route, SecurityMode, Severity};
 use crate::daemon::configuration::{read, references};
 use crate::daemon::{STORE_FILE, connectors, require_finished_restore};
 use crate::identity::inspect_state;
@@ -55,29 +52,25 @@ pub struct CheckArgs {
     report: ReportArgs,
 }
 
-/// Runs the offline checks and prints the problems. With a `scope`, it also summarises a usable configuration.
+/// Runs the offline checks and prints the problems. With `--verbose`, it also summarises a usable configuration.
 ///
 /// Returns the configuration if it is usable, and the object that `--json` prints.
-fn check(
-    args: &CheckArgs,
-    scope: Option<SummaryScope>,
-    context: &mut CommandContext<'_>,
-) -> (Result<Settings, Exit>, Map<String, Value>) {
+fn check(args: &CheckArgs, context: &mut CommandContext<'_>) -> (Result<Config, Exit>, Map<String, Value>) {
     let (config, snapshot, problems) = read(&args.config.config, context.environment);
-    let usable = config.as_deref().filter(|_| problems.is_fine());
+    let usable = config.as_ref().filter(|_| problems.is_fine());
     let mut of_state = usable.map_or_default(inspect_state);
     of_state.extend(usable.and_then(inspect_store));
     let problems = problems.and(Problems::sorted(of_state, &[]));
     show(&problems, context.err);
-    let mut found = as_json(&args.config.config, config.as_deref(), &problems);
-    found.insert("promises".to_owned(), json!(config.iter().flat_map(Settings::promises).collect::<BTreeMap<_, _>>()));
+    let mut found = as_json(&args.config.config, config.as_ref(), &problems);
+    found.insert("promises".to_owned(), json!(config.iter().flat_map(Config::promises).collect::<BTreeMap<_, _>>()));
     let Some(config) = config.filter(|_| problems.is_fine()) else { return (Err(Exit::Configuration), found) };
     if args.json {
         return (Ok(config), found);
     }
     let mut summary = String::new();
-    if let Some(scope) = scope {
-        summary = config.summary_of(scope).to_string();
+    if args.verbose {
+        summary = config.summary().to_string();
         summary.extend(snapshot.map(|snapshot| references::senders(&config, &snapshot)));
     }
     summary.extend(notes_for_several_bridges(&config).map(|note| format!("note: {note}\n")));
@@ -167,9 +160,9 @@ pub(super) async fn run(args: &CheckArgs, context: &mut CommandContext<'_>) -> E
     // The problems come last, so that they are still on the screen after many routes.
     let mut problem_lines = Vec::new();
     let deferring = &mut CommandContext { out: &mut *context.out, err: &mut problem_lines, ..*context };
-    let (config, mut found) = check(args, verbose.then_some(SummaryScope::Settings), deferring);
+    let (config, mut found) = check(args, deferring);
     let mut promises: Promises =
-        config.iter().flat_map(Settings::promises).map(|(route, promise)| (route.to_owned(), promise)).collect();
+        config.iter().flat_map(Config::promises).map(|(route, promise)| (route.to_owned(), promise)).collect();
     let mut look = async |context: &mut CommandContext<'_>, found: &mut Map<String, Value>| match &config {
         Ok(config) if let Some(problems) = connector_errors(config) => {
             show(&problems, context.err);
@@ -203,29 +196,28 @@ pub(super) async fn run(args: &CheckArgs, context: &mut CommandContext<'_>) -> E
 }
 
 /// Returns the errors that the connectors find in their own settings. Opens no connection.
-fn connector_errors(config: &Settings) -> Option<Problems> {
+fn connector_errors(config: &Config) -> Option<Problems> {
     let file = config.source_files.first().cloned().unwrap_or_default();
-    let fault = |(name, definition): (String, _)| {
-        let text = connectors::make(&name, definition, &config.options).err()?.to_string();
+    let fault = |(name, definition): (&String, _)| {
+        let text = connectors::make(name, definition).err()?.to_string();
         let key = Some(format!("connectors.{name}"));
         Some(Problem { severity: Severity::Error, file: file.clone(), line: None, key, text })
     };
-    let faults: Vec<_> = config.all_connectors().into_iter().filter_map(fault).collect();
+    let faults: Vec<_> = config.connectors.iter().filter_map(fault).collect();
     (!faults.is_empty()).then(|| Problems::sorted(faults, &[]))
 }
 
 /// Checks the brokers, the machines of pulling routes and Active Directory. Also returns the differences between the domain and the configuration.
 async fn check_online(
-    config: &Settings,
+    config: &Config,
     report: &ReportArgs,
     context: &mut CommandContext<'_>,
     promises: &mut Promises,
 ) -> (Exit, Problems) {
     const TIMEOUT: Duration = Duration::from_secs(10);
     let (mut exit, mut findings) = (Exit::Done, Vec::new());
-    let all = config.all_connectors();
     let connectors: BTreeMap<_, Result<Arc<dyn Connector>, _>> =
-        all.iter().map(|(name, it)| (name, connectors::make(name, it.clone(), &config.options))).collect();
+        config.connectors.iter().map(|(name, it)| (name, connectors::make(name, it))).collect();
     for (name, connector) in connectors {
         let looked = match connector {
             Ok(connector) => broker_problems(connector.as_ref(), config, name, TIMEOUT).await,
@@ -261,7 +253,7 @@ async fn check_online(
 /// Returns a description of each broker resource that is missing or unusable, and why there may be more.
 async fn broker_problems(
     connector: &dyn Connector,
-    config: &Settings,
+    config: &Config,
     name: &str,
     timeout: Duration,
 ) -> Result<(Vec<String>, Option<String>), String> {
@@ -283,11 +275,11 @@ async fn broker_problems(
 }
 
 /// Returns a description of each shared ledger that can't be opened, except missing ones that their routes declare.
-async fn ledger_problems(connector: &dyn Connector, config: &Settings, name: &str, timeout: Duration) -> Vec<String> {
+async fn ledger_problems(connector: &dyn Connector, config: &Config, name: &str, timeout: Duration) -> Vec<String> {
     let mut problems = Vec::new();
     for route in config.return_routes.iter().filter(|route| route.from.connector == name) {
-        let Some(ledger) = config.options.ledger(&route.name) else { continue };
-        if config.options.return_route(&route.name).declare
+        let Some(ledger) = &route.from.ledger else { continue };
+        if route.declare
             && connector
                 .missing(&[BrokerEntity::Queue(ledger.to_owned())], timeout)
                 .await
@@ -335,7 +327,7 @@ fn places_of_frameworks(config: &Config, connector: &str) -> impl Iterator<Item 
 
 /// Returns the exchanges and queues that must exist on a connector's broker, except those that routes declare
 /// themselves.
-fn places(config: &Settings, connector: &str) -> Vec<BrokerEntity> {
+fn places(config: &Config, connector: &str) -> Vec<BrokerEntity> {
     let sources = config.return_routes.iter().map(|route| &route.from).filter(|from| from.connector == connector);
     let routes = config.routes.iter().filter(|route| route.to.connector == connector);
     let refusals = routes.clone().flat_map(Route::refusal_exchanges);

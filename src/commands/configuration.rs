@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::context::{CommandContext, Exit};
-use crate::config::{self, Problems, Secret, Settings};
+use crate::config::{self, Config, Problems, Secret};
 use crate::daemon::configuration::read;
 use crate::telemetry::text::counted;
 
@@ -30,7 +30,7 @@ pub struct JsonArgs {
 }
 
 /// Loads a configuration for a command that works on the identity and the keys, and logs in nowhere.
-pub(crate) fn load_for_keys(path: &Path, context: &mut CommandContext<'_>) -> Result<Settings, Exit> {
+pub(crate) fn load_for_keys(path: &Path, context: &mut CommandContext<'_>) -> Result<Config, Exit> {
     load_using(&[Secret::PrivateKeys], path, context)
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn load_using(
     secrets: &[Secret<'_>],
     path: &Path,
     context: &mut CommandContext<'_>,
-) -> Result<Settings, Exit> {
+) -> Result<Config, Exit> {
     let loaded = config::load_for(path, context.environment, secrets);
     let loaded = loaded.map(|config| (config.inspect_for(secrets), config));
     let (problems, config) = match loaded {
@@ -52,7 +52,7 @@ pub(crate) fn load_using(
 }
 
 /// Loads the configuration for `run`. Prints problems only if they prevent the start; warnings go to the log later.
-pub(crate) fn load_to_run(path: &Path, context: &mut CommandContext<'_>) -> Result<Settings, Exit> {
+pub(crate) fn load_to_run(path: &Path, context: &mut CommandContext<'_>) -> Result<Config, Exit> {
     let (config, _, problems) = read(path, context.environment);
     config.filter(|_| problems.is_fine()).ok_or_else(|| {
         show(&problems, context.err);
@@ -67,8 +67,8 @@ pub(crate) fn load_to_run(path: &Path, context: &mut CommandContext<'_>) -> Resu
 /// The path can't be determined. The problems have already been printed.
 pub fn control_socket(path: &Path, context: &mut CommandContext<'_>) -> Result<PathBuf, Exit> {
     let without_secrets = |problems| config::load_for(path, context.environment, &[]).map_err(|_| problems);
-    let problems = match Settings::load(path, context.environment).or_else(without_secrets) {
-        Ok(settings) => return Ok(settings.config.admin.socket),
+    let problems = match config::load(path, context.environment).or_else(without_secrets) {
+        Ok(config) => return Ok(config.admin.socket),
         Err(problems) => problems,
     };
     let socket = config::control_socket(path, context.environment).filter(|socket| socket.exists());

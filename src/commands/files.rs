@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
-use crate::config::files::{MAX_FILE_SIZE, read_any, read_stream};
+use crate::config::reading::files::{MAX_FILE_SIZE, read_any, read_stream};
 use crate::directory::file::material::{self, MaterialError};
 use crate::security::{Certificate, CertificateError, KeyFileError, PrivateKey, PublicKey};
 

@@ -7,10 +7,10 @@ use msmq::wire::{Guid, QueuePath};
 
 use super::context::CommandContext;
 use crate::bridge::QueueProbe;
-use crate::config::machines::PullSource;
-use crate::config::machines::queue::PulledQueueError;
-use crate::config::problem::{Quoted, suggestion};
-use crate::config::{self, Settings};
+use crate::config::main_file::machines::PullSource;
+use crate::config::main_file::machines::queue::PulledQueueError;
+use crate::config::reading::problem::{Quoted, suggestion};
+use crate::config::{self, Config};
 use crate::identity::Identity;
 
 /// A pulling route, and the queue on its machine that a command looks into.
@@ -33,7 +33,7 @@ pub(super) enum TargetError {
 impl RemoteTarget {
     /// Finds a pulling route by its name, or by its queue with or without `pull:`. A suffix selects the journal or a
     /// sub-queue of that queue. `other` is any other queue of the machine.
-    pub(super) fn find(config: &Settings, name: &str, other: Option<&str>) -> Result<Self, TargetError> {
+    pub(super) fn find(config: &Config, name: &str, other: Option<&str>) -> Result<Self, TargetError> {
         let whole = name.trim();
         let with_suffix = || {
             let (name, suffix) = whole.rsplit_once(';')?;
@@ -50,7 +50,7 @@ impl RemoteTarget {
             })
         };
         let target = Self::named(config, whole).map(Ok).or_else(with_suffix).unwrap_or_else(|| {
-            let hint = suggestion(whole, config.options.pulling_routes().map(|(route, _)| route), "such routes are");
+            let hint = suggestion(whole, config.pulling_routes().map(|(route, _)| route), "such routes are");
             Err(TargetError::NoRoute { name: whole.to_owned(), hint })
         })?;
         other.into_iter().try_fold(target, Self::with_queue)
@@ -63,12 +63,12 @@ impl RemoteTarget {
         Some(Self::find(&config, name, None).ok()?.source.machine.name)
     }
 
-    fn named(config: &Settings, name: &str) -> Option<Self> {
+    fn named(config: &Config, name: &str) -> Option<Self> {
         let wanted = name.to_lowercase();
         let is_it = |(route, source): &(&str, &PullSource)| {
             [(*route).to_owned(), source.queue_name(), source.origin()].iter().any(|it| it.to_lowercase() == wanted)
         };
-        let (route, source) = config.options.pulling_routes().find(is_it)?;
+        let (route, source) = config.pulling_routes().find(is_it)?;
         Some(Self { route: route.to_owned(), source: source.clone() })
     }
 
@@ -78,7 +78,7 @@ impl RemoteTarget {
 }
 
 /// Returns a probe that presents itself to Windows as the bridge does.
-pub(super) fn probe_of(config: &Settings) -> QueueProbe {
+pub(super) fn probe_of(config: &Config) -> QueueProbe {
     let manager = &config.queue_manager;
     // Before the first start there is no identity. Windows uses the GUID only to count its clients.
     let identity = Identity::open(&manager.state_dir, config.keys.private_key_file.as_deref());

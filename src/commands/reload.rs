@@ -36,7 +36,7 @@ pub async fn run(args: &ReloadArgs, context: &mut CommandContext<'_>) -> Exit {
     let path = &args.config.config;
     // Only the socket path is needed here; the running bridge reports other errors.
     let Some(socket) = config::control_socket(path, context.environment) else {
-        let problems = config::Settings::load(path, context.environment).err().unwrap_or_default();
+        let problems = config::load(path, context.environment).err().unwrap_or_default();
         show(&problems, context.err);
         let _ = writeln!(
             context.err,

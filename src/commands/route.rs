@@ -29,8 +29,8 @@ use crate::bridge::{
     Example, ExampleDelivery, ExampleEncryption, ExampleOutcome, ExplainedProperty, Explainer, ExplanationRow,
     NameExplanation, QueueStatus, RefusalCode, RouteDescription, StatusReport, StoredNames, Verdict,
 };
-use crate::config::promise::Promise;
-use crate::config::{Config, DirectoryConfig, Secret, Settings, TargetForm};
+use crate::config::describing::promise::Promise;
+use crate::config::{Config, DirectoryConfig, Secret, TargetForm};
 use crate::daemon::STORE_FILE;
 use crate::daemon::configuration::read_for;
 use crate::directory::Directory;
@@ -210,7 +210,7 @@ fn is_refused(element: &NameExplanation) -> bool {
 }
 
 async fn explain(
-    config: Settings,
+    config: Config,
     snapshot: Option<Snapshot>,
     args: &ExplainArgs,
 ) -> Result<(Vec<NameExplanation>, Vec<String>), String> {
@@ -218,8 +218,7 @@ async fn explain(
     let mut notes = Vec::new();
     let KnownQueues { own, stored, routeless } = queues(&config, &mut notes).await?;
     let directory = directory_of(&config, snapshot, clock);
-    let explainer =
-        Explainer::with_settings(config, own, &stored, directory, clock).await.map_err(|why| why.to_string())?;
+    let explainer = Explainer::new(config, own, &stored, directory, clock).await.map_err(|why| why.to_string())?;
     let example = Example {
         label: args.label.clone(),
         app_specific: args.app_specific,
@@ -239,7 +238,7 @@ async fn explain(
     for name in &args.names.queues {
         let element = match &args.names.word {
             Some(word) => explainer.explain_word(word, name, &example, encryption).await,
-            None => explainer.explain_with(name, &example, encryption).await,
+            None => explainer.explain(name, &example, encryption).await,
         };
         let mut element = element.map_err(|why| why.to_string())?;
         if let FormatName::Direct(direct) = name {

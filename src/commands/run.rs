@@ -38,7 +38,7 @@ pub(super) fn run(args: &RunArgs, shielded: &io::Result<()>, context: &mut Comma
         Ok(log) => log,
         Err(error) => return report_failure(context, &error),
     };
-    log.apply(&config.config, &config.options);
+    log.apply(&config);
     if let Err(error) = shielded {
         tracing::warn!(
             event = "memory_unshielded", reason = %error,

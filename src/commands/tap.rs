@@ -14,7 +14,7 @@ use super::output::json_line;
 use super::printed_body::PrintedBody;
 use crate::admin::socket::{ControlClient, ControlError, ResponseLine};
 use crate::admin::tap::{TapItem, TapProgress, TapRequest};
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::telemetry::tap::TapEvent;
 use crate::telemetry::text::counted;
 

@@ -11,11 +11,10 @@ use connector_amqp091::Amqp091Connector;
 pub(crate) use connector_amqp091::CHATTY_LOG_TARGETS;
 use connector_api::{BrokerUri, Connector, CredentialSource, Credentials, Secret};
 
-use crate::config::connection_string::is_connection_string;
-use crate::config::connector::amqp10::options::ConnectorOptions;
-use crate::config::connector::is_exposed;
-use crate::config::login::{LoginError, MISPLACED_CONNECTION_STRING};
-use crate::config::{AmqpUri, AnyConnector, Options, PasswordSource, UriSource};
+use crate::config::connector::login::{LoginError, MISPLACED_CONNECTION_STRING};
+use crate::config::connector::{Protocol, is_exposed};
+use crate::config::reading::connection_string::is_connection_string;
+use crate::config::{AmqpUri, ConnectorConfig, PasswordSource, UriSource};
 use crate::features::MissingFeature;
 
 /// Why a connector could not be built. The texts come from public functions that report their errors as text.
@@ -44,24 +43,19 @@ pub(crate) enum MakeConnectorError {
 }
 
 /// Builds a connector.
-pub(crate) fn make(
-    name: &str,
-    config: AnyConnector,
-    options: &Options,
-) -> Result<Arc<dyn Connector>, MakeConnectorError> {
-    let options = options.connector(name);
-    let uris = read_uris(&config, &options)?;
-    let source = credential_source(config.clone(), options.clone(), brokers(&uris).iter().any(is_exposed));
-    let connector: Arc<dyn Connector> = match config {
-        AnyConnector::Amqp091(config) => {
-            let broker = config.with_uris(|_| Ok::<_, MakeConnectorError>(brokers(&uris)))?;
+pub(crate) fn make(name: &str, config: &ConnectorConfig) -> Result<Arc<dyn Connector>, MakeConnectorError> {
+    let uris = read_uris(config)?;
+    let source = credential_source(config.clone(), brokers(&uris).iter().any(is_exposed));
+    let connector: Arc<dyn Connector> = match &config.protocol {
+        Protocol::Amqp091 => {
+            let broker = config.broker.with_uris(|_| Ok::<_, MakeConnectorError>(brokers(&uris)))?;
             Arc::new(Amqp091Connector::for_broker(name, broker)?)
         }
         #[cfg(feature = "amqp10")]
-        AnyConnector::Amqp10(config) => amqp10::make(name, config, &uris, options)?,
+        Protocol::Amqp10(own) => amqp10::make(name, config, own, &uris)?,
         #[cfg(not(feature = "amqp10"))]
-        AnyConnector::Amqp10(_) => {
-            return Err(MissingFeature(if options.entra.is_some() { "entra" } else { "amqp10" }).into());
+        Protocol::Amqp10(own) => {
+            return Err(MissingFeature(if own.entra.is_some() { "entra" } else { "amqp10" }).into());
         }
     };
     if let Some(source) = source {
@@ -71,13 +65,13 @@ pub(crate) fn make(
 }
 
 /// Returns a callback that rereads the files of URIs and password; `None` if the connector has neither.
-fn credential_source(config: AnyConnector, options: ConnectorOptions, was_exposed: bool) -> Option<CredentialSource> {
+fn credential_source(config: ConnectorConfig, was_exposed: bool) -> Option<CredentialSource> {
     let password = config.password().cloned();
-    if !matches!(config.broker().uris, UriSource::File(_)) && !matches!(password, Some(PasswordSource::File(_))) {
+    if !matches!(config.broker.uris, UriSource::File(_)) && !matches!(password, Some(PasswordSource::File(_))) {
         return None;
     }
     let read = move || {
-        let uris = brokers(&read_uris(&config, &options)?);
+        let uris = brokers(&read_uris(&config)?);
         // The routes would go on publishing decrypted bodies.
         if let Some(uri) = uris.iter().find(|uri| !was_exposed && is_exposed(uri)) {
             return Err(MakeConnectorError::NewlyExposed(uri.endpoint()));
@@ -87,15 +81,16 @@ fn credential_source(config: AnyConnector, options: ConnectorOptions, was_expose
     Some(Box::new(move || read().map_err(|error: MakeConnectorError| error.to_string())))
 }
 
-fn read_uris(config: &AnyConnector, options: &ConnectorOptions) -> Result<Vec<AmqpUri>, MakeConnectorError> {
-    let uris = match &config.broker().uris {
-        UriSource::File(path) if options.has_connection_string_file => {
+fn read_uris(config: &ConnectorConfig) -> Result<Vec<AmqpUri>, MakeConnectorError> {
+    let uris = match &config.broker.uris {
+        UriSource::File(path) if config.amqp10().is_some_and(|it| it.has_connection_string_file) => {
             AmqpUri::read_connection_string(path).map(|uri| vec![uri])
         }
         source => source.read(),
     };
     let uris = uris.map_err(MakeConnectorError::Uris)?;
-    uris.iter().try_for_each(|uri| config.check_login(uri, options.entra.is_some()))?;
+    let has_entra = config.amqp10().is_some_and(|it| it.entra.is_some());
+    uris.iter().try_for_each(|uri| config.check_login(uri, has_entra))?;
     Ok(uris)
 }
 
@@ -124,12 +119,13 @@ mod tests {
     fn a_file_of_uris_cannot_drop_tls_without_a_reload() {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
-        let config = AnyConnector::Amqp091(BrokerConfig::new(UriSource::File(file.path().to_owned())));
+        let broker = BrokerConfig::new(UriSource::File(file.path().to_owned()));
+        let config = ConnectorConfig { broker, login: None, protocol: Protocol::Amqp091, management: None };
         for (uri, was_exposed, is_used) in
             [("amqps://rabbit2", false, true), ("amqp://rabbit2", false, false), ("amqp://rabbit2", true, true)]
         {
             fs::write(&file, uri).unwrap();
-            let read = credential_source(config.clone(), ConnectorOptions::default(), was_exposed).unwrap();
+            let read = credential_source(config.clone(), was_exposed).unwrap();
             assert_eq!(read().is_ok(), is_used, "{uri} {was_exposed}");
         }
     }

@@ -16,10 +16,8 @@ use super::{configuration, environment};
 use crate::admin::reload::{ReloadReply, ReloadReport, ReloadRequests};
 use crate::bridge::operator::review::leftovers::leftovers;
 use crate::bridge::{BridgeView, Credentials, KeySlots, KeyUse, ReloadInput, ReloadPlan, Reloader, Stopping};
-use crate::config::problem::PROBLEMS_SHOWN;
-use crate::config::{
-    ActiveConfig, Config, FileFingerprints, LdapConfig, Options, Problem, Problems, Settings, Severity,
-};
+use crate::config::reading::problem::PROBLEMS_SHOWN;
+use crate::config::{ActiveConfig, Config, FileFingerprints, LdapConfig, Problem, Problems, Severity};
 use crate::directory::Directory;
 use crate::directory::cached::CachedDirectory;
 use crate::directory::file::FileDirectory;
@@ -32,8 +30,6 @@ use crate::telemetry::log::LogHandle;
 pub(super) struct ReloadTask {
     /// The configuration in effect.
     pub(super) in_force: ActiveConfig,
-    /// The options in effect.
-    pub(super) options: Options,
     /// The directory, if one is configured.
     pub(super) directory: Option<DirectorySource>,
     /// Loads the private keys.
@@ -75,7 +71,6 @@ impl DirectorySource {
 /// A configuration that was read from disk and passed the checks that need only the files.
 struct LoadedConfig {
     next: ActiveConfig,
-    options: Options,
     /// The reread directory file, if its path is the one already in use.
     directory: Option<FileDirectory>,
     connectors: BTreeMap<String, Arc<dyn Connector>>,
@@ -137,7 +132,7 @@ impl ReloadTask {
             }
         };
         let PreparedReload {
-            reading: LoadedConfig { next, options, directory, warnings, .. },
+            reading: LoadedConfig { next, directory, warnings, .. },
             keys,
             plan,
             keyring,
@@ -168,9 +163,8 @@ impl ReloadTask {
         let changes = self.refit.carry_out(plan).await?;
         let level = next.config.log.level;
         let names_before = self.in_force.config.queue_manager.accept_as.clone();
-        let mut waiting = self.in_force.take_over(next);
-        waiting.extend(self.options.take_over(options));
-        self.log.apply(&self.in_force.config, &self.options);
+        let waiting = self.in_force.take_over(next);
+        self.log.apply(&self.in_force.config);
         self.log.change_level(level);
         for key in &waiting {
             tracing::warn!(
@@ -209,13 +203,13 @@ impl ReloadTask {
 
     /// Reads and validates the configuration and keys, or returns all problems found.
     async fn read(&self, file: PathBuf) -> Result<PreparedReload, Problems> {
-        let (in_force, options) = (self.in_force.clone(), self.options.clone());
+        let in_force = self.in_force.clone();
         let running = match &self.directory {
             Some(DirectorySource::File(directory)) => Some(directory.clone()),
             Some(DirectorySource::Ldap { .. }) | None => None,
         };
         // The files may be on a slow network file system.
-        let reading = blocking(move || LoadedConfig::of(&file, &in_force, &options, running)).await?;
+        let reading = blocking(move || LoadedConfig::of(&file, &in_force, running)).await?;
         let config = &reading.next.config;
         let current = self.directory.as_ref().map(DirectorySource::directory);
         let directory = match &reading.directory {
@@ -229,7 +223,7 @@ impl ReloadTask {
             directory,
         };
         let sorted = |found| Problems::sorted(found, &config.source_files);
-        let plan = self.refit.plan_with(renewal, &reading.options).await.map_err(sorted)?;
+        let plan = self.refit.plan(renewal).await.map_err(sorted)?;
         // Load the keys last, because that may create a certificate.
         let (keys, files) = (self.keys.with_routes_of(config), config.keys.clone());
         let source = keys.clone();
@@ -241,25 +235,19 @@ impl ReloadTask {
 
 impl LoadedConfig {
     /// Reads and checks the configuration files. `running` is the directory file in use.
-    fn of(
-        file: &Path,
-        in_force: &ActiveConfig,
-        options_in_force: &Options,
-        running: Option<FileDirectory>,
-    ) -> Result<Self, Problems> {
-        let (settings, snapshot, problems) = configuration::read(file, &environment);
-        let Some(Settings { config, options }) = settings else { return Err(problems) };
+    fn of(file: &Path, in_force: &ActiveConfig, running: Option<FileDirectory>) -> Result<Self, Problems> {
+        let (config, snapshot, problems) = configuration::read(file, &environment);
+        let Some(config) = config else { return Err(problems) };
         let contents = FileFingerprints::read(&config);
         let next = ActiveConfig { config, contents };
         let mut connectors = BTreeMap::new();
         let mut found = Vec::new();
-        let changed = in_force.other_connectors(&next);
-        for (name, definition) in next.config.all_connectors() {
-            let is_changed =
-                changed.contains(&name.as_str()) || options.connector(&name) != options_in_force.connector(&name);
+        for (name, definition) in &next.config.connectors {
             // Every connector is made, as at a start, so that the reload fails whenever a start would.
-            match super::connectors::make(&name, definition, &options) {
-                Ok(connector) => connectors.extend(is_changed.then_some((name, connector))),
+            match super::connectors::make(name, definition) {
+                Ok(connector) => {
+                    connectors.extend(in_force.must_reconnect(&next, name).then(|| (name.clone(), connector)))
+                }
                 Err(why) => found.push(fault(&next.config, &format!("connectors.{name}"), why.to_string())),
             }
         }
@@ -288,7 +276,7 @@ impl LoadedConfig {
         if !problems.is_fine() {
             return Err(problems);
         }
-        let unused = leftovers((&in_force.config, options_in_force), (&next.config, &options));
+        let unused = leftovers(&in_force.config, &next.config);
         let problems = problems.and(Problems::sorted(unused, &next.config.source_files));
         // A changed path of the directory file takes effect only at the next start.
         let directory = snapshot.zip(running).and_then(|(snapshot, running)| {
@@ -297,7 +285,7 @@ impl LoadedConfig {
                 .filter(|file| *file == running.path())
                 .map(|file| FileDirectory::of(file, snapshot))
         });
-        Ok(Self { next, options, directory, connectors, warnings: problems })
+        Ok(Self { next, directory, connectors, warnings: problems })
     }
 }
 

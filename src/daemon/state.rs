@@ -12,7 +12,7 @@ use msmq::wire::Guid;
 
 use super::{DaemonError, STORE_FILE, store_options};
 use crate::config::Config;
-use crate::config::files::{MAX_FILE_SIZE, read_any};
+use crate::config::reading::files::{MAX_FILE_SIZE, read_any};
 use crate::identity::{CreatedParts, IDENTITY_FILE, Identity};
 use crate::store::{Store, watermark};
 use crate::telemetry::LostState;

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 use msmq::wire::{Guid, QueuePath, Sid};
 
-pub(super) use crate::config::machine_address::is_host_name;
-pub use crate::config::machine_address::{Host, MachineAddress, ParseMachineAddressError};
-use crate::config::queue_name::check_name;
+pub(super) use crate::config::names::machine_address::is_host_name;
+pub use crate::config::names::machine_address::{Host, MachineAddress, ParseMachineAddressError};
+use crate::config::names::queue_name::check_name;
 use crate::security::{AccessList, Cipher, Hex, Provider, PublicKey};
 
 /// A user (`User`, MS-MQDMPR 3.1.1.15).

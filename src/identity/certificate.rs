@@ -9,7 +9,7 @@ use rand::CryptoRng;
 use super::files::{create_once, replace};
 use super::private_keys::PrivateKeys;
 use super::{Identity, IdentityError, is_absent};
-use crate::config::files::{MAX_FILE_SIZE, read_any};
+use crate::config::reading::files::{MAX_FILE_SIZE, read_any};
 use crate::security::Certificate;
 
 /// Name of the certificate file in the state directory.

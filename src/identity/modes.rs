@@ -11,7 +11,7 @@ use rustix::fs::OFlags;
 use super::private_keys::former_number;
 use super::{CERTIFICATE_FILE, IDENTITY_FILE, KEY_FILE};
 use crate::config::KeysConfig;
-use crate::config::files::resolve_within;
+use crate::config::reading::files::resolve_within;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StateFileKind {

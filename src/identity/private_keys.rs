@@ -4,8 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::{Identity, IdentityError};
-use crate::config::KeysConfig;
-use crate::config::files::private_key_with;
+use crate::config::{KeysConfig, private_key};
 use crate::security::{Keyring, PrivateKey, Provider, PublicKey};
 
 /// All private keys that decrypt messages for this queue manager.
@@ -158,5 +157,5 @@ pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
 }
 
 pub(super) fn read(state_dir: &Path, path: &Path, min_bits: usize) -> Result<PrivateKey, IdentityError> {
-    private_key_with(path, min_bits, Some(state_dir)).map_err(|error| IdentityError::PrivateKey(error.to_string()))
+    private_key(path, min_bits, Some(state_dir)).map_err(|error| IdentityError::PrivateKey(error.to_string()))
 }

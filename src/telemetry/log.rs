@@ -54,7 +54,7 @@ use super::route_levels::{RouteLevels, Subject};
 use super::sink::BackgroundSink;
 pub use super::sink::{Record, Sink};
 use super::warnings;
-use crate::config::{Config, LogConfig, LogFormat, LogLevel, Options};
+use crate::config::{Config, LogConfig, LogFormat, LogLevel};
 
 /// Why the log can't be started.
 #[derive(Debug, thiserror::Error)]
@@ -138,8 +138,8 @@ pub struct LogHandle(Arc<Log>);
 
 impl LogHandle {
     /// Applies the levels of the routes, starting with the next line.
-    pub fn apply(&self, config: &Config, options: &Options) {
-        let rules = Rules::new(RouteLevels::of(config, &options.log));
+    pub fn apply(&self, config: &Config) {
+        let rules = Rules::new(RouteLevels::of(config));
         *self.0.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
         self.0.repeats().set_routes(config.routes.len() + config.return_routes.len());
         tracing::callsite::rebuild_interest_cache();

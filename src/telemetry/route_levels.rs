@@ -8,7 +8,7 @@ use lru::LruCache;
 use tracing::Event;
 use tracing::field::{Field, Visit};
 
-use crate::config::{Config, Destination, LogLevel, LogOptions};
+use crate::config::{Config, Destination, LogLevel};
 
 /// How many messages are followed at once.
 const MAX_FOLLOWED: usize = 1 << 16;
@@ -36,15 +36,16 @@ pub(super) struct Subject {
 
 impl RouteLevels {
     /// Returns `None` if no route has its own level.
-    pub(super) fn of(config: &Config, options: &LogOptions) -> Option<Self> {
+    pub(super) fn of(config: &Config) -> Option<Self> {
         let mut destinations = HashMap::new();
         for route in &config.return_routes {
-            if let (Destination::Fixed(name), Some(level)) = (&route.to.queue, options.routes.get(&route.name)) {
+            if let (Destination::Fixed(name), Some(level)) = (&route.to.queue, config.route_log_levels.get(&route.name))
+            {
                 let shared = destinations.entry(name.to_string().to_lowercase()).or_insert(*level);
                 *shared = (*level).max(*shared);
             }
         }
-        let routes: HashMap<_, _> = options.routes.clone().into_iter().collect();
+        let routes: HashMap<_, _> = config.route_log_levels.clone().into_iter().collect();
         (!routes.is_empty()).then(|| Self { routes, destinations, followed: Mutex::new(LruCache::unbounded()) })
     }
 

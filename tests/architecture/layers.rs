@@ -31,6 +31,18 @@ const BRIDGE: &[&[&str]] = &[
     &["runtime"],
 ];
 
+/// The modules of `src/config`, lowest layer first.
+const CONFIG: &[&[&str]] = &[
+    &["reading"],
+    &["names"],
+    &["main_file"],
+    &["connector"],
+    &["routes"],
+    &["validated"],
+    &["describing"],
+    &["loading"],
+];
+
 /// The folders of `src/bridge` that have layers of their own.
 const GROUPS: &[(&str, &[&[&str]])] = &[
     ("tracking", &[&["deliveries", "ids"], &["queues", "requests"], &["acks"]]),
@@ -70,6 +82,11 @@ fn the_modules_of_the_bridge_import_only_lower_layers() {
     for (group, layers) in GROUPS {
         assert_eq!(violations(&["bridge", group], layers), BTreeSet::new());
     }
+}
+
+#[test]
+fn the_modules_of_the_configuration_import_only_lower_layers() {
+    assert_eq!(violations(&["config"], CONFIG), BTreeSet::new());
 }
 
 #[test]

@@ -10,7 +10,6 @@ use msmq::net::StopSwitch;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 
-use crate::harness::bridge::settings;
 use crate::harness::process::mqbridge;
 use crate::harness::setup::{RunningBridge, Setup};
 
@@ -33,7 +32,7 @@ pub(crate) struct ControlledBridge {
 
 impl ControlledBridge {
     pub(crate) fn new(setup: &Setup, running: RunningBridge) -> Self {
-        let (config, _) = settings(setup.path());
+        let config = crate::harness::bridge::config(setup.path());
         std::fs::create_dir_all(&config.queue_manager.state_dir).unwrap();
         let (_, log) = log::layer(&config.log, &[], NullLogSink, Timestamp::now);
         let handler = ControlHandler::new(running.bridge.view(), tokio::sync::mpsc::channel(1).0, log);

@@ -132,7 +132,7 @@ fn is_read(text: &str) -> Result<(), String> {
 }
 
 fn load(directory: &Path, kind: ConfigFileKind) -> Result<(), String> {
-    let loaded = config::Settings::load(&directory.join("mqbridge.toml"), |_| Some("secret".to_owned()));
+    let loaded = config::load(&directory.join("mqbridge.toml"), |_| Some("secret".to_owned()));
     loaded.map_err(|problems| problems.to_string())?;
     if kind == ConfigFileKind::Directory {
         // Ignore errors about the certificate and key files that the example references, which do not exist here.

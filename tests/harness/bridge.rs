@@ -11,7 +11,7 @@ use connector_api::memory::MemoryBroker;
 use connector_api::{Connector, Message};
 use futures_util::future::BoxFuture;
 use mqbridge::bridge::{Bridge, BridgeParts, StatusReport};
-use mqbridge::config::{Config, Options, Settings};
+use mqbridge::config::Config;
 use mqbridge::store::{Store, StoreError, StoreOptions};
 use msmq::net::{Clock, DialError, SessionLimits, dial};
 use msmq::session::{SendToken, SessionSettings};
@@ -50,17 +50,17 @@ pub async fn store(home: &Path) -> Store {
 }
 
 /// Loads the configuration in this directory.
-pub fn settings(home: &Path) -> (Config, Options) {
-    Settings::load(&home.join("mqbridge.toml"), |_| None).unwrap().split()
+pub fn config(home: &Path) -> Config {
+    mqbridge::config::load(&home.join("mqbridge.toml"), |_| None).unwrap()
 }
 
 /// Returns the parts of a bridge for the configuration in this directory, with the in-memory broker and no keys or
 /// directory.
 pub fn parts(home: &Path, system: &MemoryBroker, store: Store) -> BridgeParts {
-    let config = settings(home).0;
+    let config = config(home);
     let connector = |name: String| (name.clone(), Arc::new(system.connector(&name)) as Arc<dyn Connector>);
     let connectors: BTreeMap<_, _> =
-        config.all_connectors().into_keys().chain(["memory".to_owned()]).map(connector).collect();
+        config.connectors.keys().cloned().chain(["memory".to_owned()]).map(connector).collect();
     BridgeParts {
         config,
         guid: Guid::from_random([1; 16]),
@@ -75,11 +75,10 @@ pub fn parts(home: &Path, system: &MemoryBroker, store: Store) -> BridgeParts {
     }
 }
 
-/// Starts a bridge with the options in the files that `parts.config` was read from.
+/// Starts a bridge.
 pub async fn start(parts: BridgeParts) -> RunningBridge {
-    let (_, options) = settings(parts.config.source_files[0].parent().unwrap());
     // Boxed, because the futures of the tests would otherwise exceed the compiler's recursion limit.
-    let starting: BoxFuture<'_, _> = Box::pin(Bridge::start_with(parts, &options));
+    let starting: BoxFuture<'_, _> = Box::pin(Bridge::start(parts));
     let bridge = starting.await.unwrap();
     let address = bridge.view().report().queue_manager.listen[0].parse().unwrap();
     RunningBridge { bridge, address }

@@ -9,7 +9,6 @@ use mqbridge::telemetry::log::{self, Record, Sink};
 use serde_json::Value;
 use tracing_subscriber::layer::SubscriberExt;
 
-use crate::harness::bridge::settings;
 use crate::harness::setup::Setup;
 
 #[derive(Clone, Default)]
@@ -34,10 +33,9 @@ fn both() -> &'static CapturedLogs {
     BOTH.get_or_init(|| {
         let both = CapturedLogs { json: MemoryLogSink::default(), text: MemoryLogSink::default() };
         let layer = |format, memory: &MemoryLogSink| {
-            let config = LogConfig { format, level: LogLevel::Debug, repeat_limit: u32::MAX };
+            let config = LogConfig { format, level: LogLevel::Debug, repeat_limit: u32::MAX, ..LogConfig::default() };
             let (layer, handle) = log::layer(&config, &[], memory.clone(), Timestamp::now);
-            let (config, options) = settings(Setup::new("", &[]).path());
-            handle.apply(&config, &options);
+            handle.apply(&super::bridge::config(Setup::new("", &[]).path()));
             layer
         };
         let subscriber = tracing_subscriber::registry()

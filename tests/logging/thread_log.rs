@@ -11,7 +11,6 @@ use test_support::wait::pass;
 use tracing::subscriber::DefaultGuard;
 use tracing_subscriber::layer::SubscriberExt;
 
-use crate::harness::bridge::settings;
 use crate::harness::capture;
 use crate::harness::setup::Setup;
 
@@ -40,12 +39,12 @@ impl ThreadLog {
     pub(crate) fn of(folder: &Path) -> Self {
         // With a single subscriber, other threads would decide which call sites are enabled.
         capture::install();
-        let (config, options) = settings(folder);
+        let config = crate::harness::bridge::config(folder);
         let (records, seconds_passed) = (Records::default(), Arc::<AtomicI64>::default());
         let passed = Arc::clone(&seconds_passed);
         let clock = move || Timestamp::now() + SignedDuration::from_secs(passed.load(Ordering::Relaxed));
         let (layer, handle) = log::layer(&config.log, &[], records.clone(), clock);
-        handle.apply(&config, &options);
+        handle.apply(&config);
         let guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
         Self { records, seconds_passed, _guard: guard }
     }

@@ -38,7 +38,7 @@ fn setup(tables: &str, from: &str) -> Setup {
 impl Site {
     async fn start(setup: Setup, max_sessions: usize) -> Self {
         let log = ThreadLog::of(setup.path());
-        let options = StoreOptions { quota: bridge::settings(setup.path()).0.store.quota, ..bridge::OPTIONS };
+        let options = StoreOptions { quota: bridge::config(setup.path()).store.quota, ..bridge::OPTIONS };
         let store = Store::open(&setup.path().join("store.redb"), options).unwrap();
         let parts = bridge::parts(setup.path(), &setup.system, store);
         let parts = BridgeParts { places: SessionLimits::new(max_sessions), ..parts };

@@ -313,7 +313,7 @@ fn the_running_bridge_is_found_whatever_its_configuration_has_become() {
     // An invalid socket setting must not fall back to the default socket, which may be another bridge's.
     let says = |text: &str| {
         fs::write(&file, text).unwrap();
-        mqbridge::config::control_socket(&file, |_| None)
+        mqbridge::config::control_socket(&file, &|_| None)
     };
     let named = "[queue_manager]\nname = \"bridge01\"\n";
     assert_eq!(says(named), Some("/var/lib/mqbridge/admin.sock".into()));

@@ -31,9 +31,7 @@ impl ImportFixture {
 
     fn routes(&self) -> Vec<Route> {
         let config = config::load(&self.0.path().join("mqbridge.toml"), |_| Some("secret".to_owned())).unwrap();
-        // A program that reads a bare `Config` is told that it declares nothing.
-        let declaring = config.warnings.iter().filter(|warning| warning.key.as_deref() == Some("declare"));
-        assert_eq!(declaring.count(), config.routes.len());
+        assert!(config.routes.iter().all(|route| route.declare));
         config.routes
     }
 }
@@ -172,7 +170,7 @@ fn checked_after_pulling_import(folder: &ImportFixture) -> String {
     let password = folder.0.path().join(format!("{}.password", machine["name"].as_str().unwrap()));
     fs::write(&password, "secret").unwrap();
     fs::set_permissions(password, fs::Permissions::from_mode(0o600)).unwrap();
-    let settings = config::Settings::load(&main, |_| None).unwrap();
+    let settings = config::load(&main, |_| None).unwrap();
     assert_eq!(settings.inspect().to_string(), "");
     settings.summary().to_string()
 }

@@ -4,10 +4,8 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use msmq_bodies::{
-    JsonShape, OutputFormat, ReadOptions, Schema, TargetFormat, WriteFormat, WriteOptions, read, read_with, write,
-    write_with,
-};
+use msmq_bodies::{JsonShape, OutputFormat, ReadOptions, Schema, WriteFormat, WriteOptions, decode_body, encode_body};
+use test_support::bodies::{read, write};
 use test_support::body_encoders;
 use test_support::oracles::bodies::SHOP_SCHEMA;
 
@@ -29,11 +27,11 @@ fn main() {
     let answers =
         SIZES.map(|size| format!(r#"{{"Order":{{"Line":[{}]}}}}"#, vec![line; size / (line.len() + 1)].join(",")));
     for (word, target) in [
-        ("activex-string", TargetFormat::ActiveXString),
-        ("xml-string", TargetFormat::XmlString),
-        ("xml", TargetFormat::Xml),
+        ("activex-string", WriteFormat::ActiveXString),
+        ("xml-string", WriteFormat::XmlString),
+        ("xml", WriteFormat::Xml),
     ] {
-        let times = answers.each_ref().map(|json| median(|| write(json.as_bytes(), target).unwrap()));
+        let times = answers.each_ref().map(|json| median(|| write(json.as_bytes(), target.clone()).unwrap()));
         println!("| JSON | `{word}` | {} |", times.join(" | "));
     }
     by_schema();
@@ -48,18 +46,18 @@ fn by_schema() {
     let mut stable = ReadOptions::default();
     stable.shape = JsonShape::Stable;
     stable.lists.add("Lines/Line").unwrap();
-    let mut lists = WriteOptions::new(WriteFormat::Basic(TargetFormat::Xml));
+    let mut lists = WriteOptions::new(WriteFormat::Xml);
     lists.lists = stable.lists.clone();
     let rows = orders.each_ref().map(|xml| {
         let with_schema = || schema.to_json(xml.as_bytes(), 0, None).unwrap().body;
-        let without = || read_with(xml.as_bytes(), 0, OutputFormat::Json, &stable).unwrap().decoded.body;
+        let without = || decode_body(xml.as_bytes(), 0, OutputFormat::Json, &stable).unwrap().body;
         let json = with_schema();
         let rooted = [b"{\"Order\":", &json[..], b"}"].concat();
         [
             compare(micros(with_schema), micros(without)),
             compare(
                 micros(|| schema.to_xml(&json, None, &[]).unwrap()),
-                micros(|| write_with(&rooted, "", &lists).unwrap()),
+                micros(|| encode_body(&rooted, "", &lists).unwrap()),
             ),
         ]
     });

@@ -62,35 +62,20 @@ pub struct DecodedBody<'a> {
     pub content_type: &'static str,
     /// The original format; `None` if the body was already readable and is unchanged.
     pub form: Option<BodyFormat>,
-}
-
-impl DecodedBody<'_> {
-    pub(crate) fn new(body: Vec<u8>, content_type: &'static str, form: BodyFormat) -> Self {
-        Self { body: body.into(), content_type, form: Some(form) }
-    }
-}
-
-/// A converted body, with the metadata that it contained.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct DecodedMessage<'a> {
-    /// The converted body.
-    pub decoded: DecodedBody<'a>,
     /// The SOAP action of a WCF call.
     pub soap_action: Option<String>,
     /// How the body was encoded, if it is a text that has only been decoded.
     pub original: Option<crate::OriginalText>,
 }
 
-/// The format in which to write a body for Windows programs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TargetFormat {
-    /// Text for COM, VB6, VBScript and .NET's `ActiveXMessageFormatter`.
-    ActiveXString,
-    /// Text for `XmlMessageFormatter`, as an object of type `string`.
-    XmlString,
-    /// XML built from JSON; the inverse of `read`.
-    Xml,
+impl<'a> DecodedBody<'a> {
+    pub(crate) const fn of(body: Cow<'a, [u8]>, content_type: &'static str, form: Option<BodyFormat>) -> Self {
+        Self { body, content_type, form, soap_action: None, original: None }
+    }
+
+    pub(crate) fn new(body: Vec<u8>, content_type: &'static str, form: BodyFormat) -> Self {
+        Self::of(body.into(), content_type, Some(form))
+    }
 }
 
 /// A body encoded for Windows programs.

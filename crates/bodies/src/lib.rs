@@ -4,10 +4,11 @@
 //! instantiated.
 //!
 //! ```
-//! use msmq_bodies::{TargetFormat, OutputFormat, read, write};
+//! use msmq_bodies::{OutputFormat, ReadOptions, WriteFormat, WriteOptions, decode_body, encode_body};
 //!
-//! let written = write(br#"{"OrderingScope":{"Id":7}}"#, TargetFormat::Xml)?;
-//! let again = read(&written.body, written.body_type, OutputFormat::Json)?;
+//! let json = br#"{"OrderingScope":{"Id":7}}"#;
+//! let written = encode_body(json, "application/json", &WriteOptions::new(WriteFormat::Xml))?;
+//! let again = decode_body(&written.body, written.body_type, OutputFormat::Json, &ReadOptions::default())?;
 //! assert_eq!(&again.body[..], br#"{"OrderingScope":{"Id":"7"}}"#);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
@@ -45,14 +46,14 @@ pub use charset::{Charset, CharsetError};
 pub use code_page::{CodePage, UnknownCodePage};
 pub use decode_error::BodyDecodeError;
 pub use encode_error::BodyEncodeError;
-pub use formats::{BodyFormat, DecodedBody, DecodedMessage, EncodedBody, OutputFormat, TargetFormat};
+pub use formats::{BodyFormat, DecodedBody, EncodedBody, OutputFormat};
 pub use lists::{ListError, Lists};
 pub use options::{JsonShape, ReadOptions, WriteFormat, WriteOptions};
 pub use original_text::OriginalText;
-pub use reading::{read, read_with};
+pub use reading::decode_body;
 pub use schema::{InvalidSchema, Schema, SchemaBody, SchemaMismatch};
 pub use text::evidence::{is_evidently_utf8, is_evidently_utf16, is_utf8_text};
 pub use transcoding::transcode;
 pub use wcf::writer::*;
-pub use writing::{write, write_declared, write_with};
+pub use writing::encode_body;
 pub use xml::encoding::is_xml;

@@ -1,10 +1,9 @@
 //! The settings of a conversion.
 
-use crate::{CodePage, Lists, TargetFormat, WcfOptions};
+use crate::{CodePage, Lists, WcfOptions};
 
 /// How values are laid out in JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum JsonShape {
     /// The JSON follows the serialized data, so its shape can differ between two values of one type.
     #[default]
@@ -14,9 +13,8 @@ pub enum JsonShape {
     Stable,
 }
 
-/// The settings of [`read_with`](crate::read_with).
+/// The settings of [`decode_body`](crate::decode_body).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ReadOptions {
     /// How values are laid out in JSON.
     pub shape: JsonShape,
@@ -27,12 +25,15 @@ pub struct ReadOptions {
     pub code_page: Option<CodePage>,
 }
 
-/// The format that [`write_with`](crate::write_with) writes.
+/// The format that [`encode_body`](crate::encode_body) writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum WriteFormat {
-    /// One of the formats that need no settings.
-    Basic(TargetFormat),
+    /// Text for COM, VB6, VBScript and .NET's `ActiveXMessageFormatter`.
+    ActiveXString,
+    /// Text for `XmlMessageFormatter`, as an object of type `string`.
+    XmlString,
+    /// XML built from JSON; the inverse of reading.
+    Xml,
     /// Text for `BinaryMessageFormatter`, as an object of type `string`.
     BinaryString,
     /// A call of a WCF service with `netMsmqBinding`, from XML or JSON.
@@ -42,13 +43,12 @@ pub enum WriteFormat {
 impl WriteFormat {
     /// Returns whether the format holds a text, and not the values of JSON.
     pub const fn is_string(&self) -> bool {
-        matches!(self, Self::Basic(TargetFormat::ActiveXString | TargetFormat::XmlString) | Self::BinaryString)
+        matches!(self, Self::ActiveXString | Self::XmlString | Self::BinaryString)
     }
 }
 
-/// The settings of [`write_with`](crate::write_with).
+/// The settings of [`encode_body`](crate::encode_body).
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct WriteOptions {
     /// The format to write.
     pub format: WriteFormat,

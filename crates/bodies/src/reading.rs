@@ -4,26 +4,18 @@ use std::borrow::Cow;
 
 use crate::decode_error::{BodyDecodeError, unsupported};
 use crate::formats::{JSON, TEXT, XML};
-use crate::{
-    BodyFormat, Charset, DecodedBody, DecodedMessage, OriginalText, OutputFormat, ReadOptions, activex, nrbf, text,
-    wcf, xml,
-};
+use crate::{BodyFormat, Charset, DecodedBody, OriginalText, OutputFormat, ReadOptions, activex, nrbf, text, wcf, xml};
 
 /// Converts a body to text or JSON. `body_type` is the message's body type, such as 8 for a string or 768 for .NET
 /// binary serialization.
 ///
 /// A body that is empty, or already JSON or plain text in bare UTF-8, is returned unchanged.
-pub fn read(body: &[u8], body_type: u32, wanted: OutputFormat) -> Result<DecodedBody<'_>, BodyDecodeError> {
-    read_with(body, body_type, wanted, &ReadOptions::default()).map(|read| read.decoded)
-}
-
-/// Like [`read`], with settings.
-pub fn read_with<'a>(
+pub fn decode_body<'a>(
     body: &'a [u8],
     body_type: u32,
     wanted: OutputFormat,
     options: &ReadOptions,
-) -> Result<DecodedMessage<'a>, BodyDecodeError> {
+) -> Result<DecodedBody<'a>, BodyDecodeError> {
     let json_or = |other| if wanted == OutputFormat::Json { JSON } else { other };
     let read_activex = || {
         let (converted, charset) = activex::read(body, body_type, wanted, options.code_page)?;
@@ -31,7 +23,7 @@ pub fn read_with<'a>(
     };
     let mut soap_action = None;
     let (decoded, charset) = if body.is_empty() {
-        (DecodedBody { body: body.into(), content_type: TEXT, form: None }, None)
+        (DecodedBody::of(body.into(), TEXT, None), None)
     } else if activex::is_self_describing(body_type) {
         read_activex()?
     } else if wcf::is_frame(body) {
@@ -49,7 +41,7 @@ pub fn read_with<'a>(
         }
     };
     let original = charset.map(|charset| OriginalText::of(body, body_type, charset));
-    Ok(DecodedMessage { decoded, soap_action, original })
+    Ok(DecodedBody { soap_action, original, ..decoded })
 }
 
 /// A converted body, with its original encoding if the conversion has changed nothing else.
@@ -91,5 +83,5 @@ fn read_text<'a>(
         Cow::Borrowed(text) => text.as_bytes().into(),
         Cow::Owned(text) => text.into_bytes().into(),
     };
-    Ok(Some((DecodedBody { body, content_type, form }, form.map(|_| charset))))
+    Ok(Some((DecodedBody::of(body, content_type, form), form.map(|_| charset))))
 }

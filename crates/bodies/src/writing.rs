@@ -2,36 +2,24 @@
 
 use std::borrow::Cow;
 
-use crate::formats::{BINARY, TEXT, XML};
+use crate::formats::{BINARY, XML};
 use crate::xml::Document;
 use crate::{
-    BodyDecodeError, BodyEncodeError, Charset, EncodedBody, Lists, OutputFormat, ReadOptions, TargetFormat,
-    WriteFormat, WriteOptions, activex, nrbf, wcf, xml,
+    BodyDecodeError, BodyEncodeError, Charset, EncodedBody, Lists, OutputFormat, ReadOptions, WriteFormat,
+    WriteOptions, activex, nrbf, wcf, xml,
 };
 
-/// Encodes a body that is text, or JSON for [`TargetFormat::Xml`]. The input is UTF-8, unless a byte order mark or an
-/// XML declaration indicates otherwise.
-pub fn write(body: &[u8], target: TargetFormat) -> Result<EncodedBody, BodyEncodeError> {
-    write_declared(body, TEXT, target)
-}
-
-/// Like `write`, for a body whose content type may specify a `charset`.
-pub fn write_declared(body: &[u8], content_type: &str, target: TargetFormat) -> Result<EncodedBody, BodyEncodeError> {
-    write_with(body, content_type, &WriteOptions::new(WriteFormat::Basic(target)))
-}
-
-/// Like [`write_declared`], with more formats and settings. A body that already has the format keeps its bytes.
-pub fn write_with(body: &[u8], content_type: &str, options: &WriteOptions) -> Result<EncodedBody, BodyEncodeError> {
+/// Encodes a body that is text or JSON. It is UTF-8, unless its content type, a byte order mark or an XML declaration
+/// indicates otherwise. A body that already has the format keeps its bytes.
+pub fn encode_body(body: &[u8], content_type: &str, options: &WriteOptions) -> Result<EncodedBody, BodyEncodeError> {
     let text = || decode(body, Charset::declared(Some(content_type), options.content_encoding.as_deref())?);
     let (body, body_type, content_type) = match &options.format {
-        WriteFormat::Basic(TargetFormat::ActiveXString) => {
-            (activex::write_text(&text()?), activex::STRING, "text/plain; charset=utf-16le")
-        }
-        WriteFormat::Basic(TargetFormat::XmlString) => match text()? {
+        WriteFormat::ActiveXString => (activex::write_text(&text()?), activex::STRING, "text/plain; charset=utf-16le"),
+        WriteFormat::XmlString => match text()? {
             text if is_xml_string(&text, content_type) => (passed_xml(body, &text), 0, XML),
             text => (xml::write::write_text(&text).into(), 0, XML),
         },
-        WriteFormat::Basic(TargetFormat::Xml) => (write_xml(body, &text()?, &options.lists)?, 0, XML),
+        WriteFormat::Xml => (write_xml(body, &text()?, &options.lists)?, 0, XML),
         // Other objects do not pass, because deserializing them can run a publisher's code.
         WriteFormat::BinaryString if nrbf::is_string(body) => (body.to_vec(), activex::DOTNET_BINARY, BINARY),
         WriteFormat::BinaryString => (nrbf::write_string(&text()?)?, activex::DOTNET_BINARY, BINARY),

@@ -19,7 +19,7 @@ use super::misses::KeyCacheMisses;
 use super::rate_limit::{RsaRateLimiter, TokenGrant};
 use super::throttle::{DecryptionAttempt, DecryptionThrottle};
 use crate::bridge::services::cpu_pool::CpuPool;
-use crate::config::{Config, KeyCacheConfig, Options};
+use crate::config::{Config, KeyCacheConfig};
 use crate::security::{
     CacheLimits, CipherPolicy, ClearBody, DecryptError, EncryptedBody, KeyCache, KeyCacheStats, KeyFingerprint,
     Keyring, Lookup, LookupKind, PrivateKeyInfo, UnwrappedKeys,
@@ -98,9 +98,8 @@ pub struct DecryptionStats {
 }
 
 impl BodyDecryptor {
-    pub(crate) fn from_config(config: &Config, options: &Options, keyring: Keyring, clock: Clock) -> Self {
-        let KeyCacheConfig { machines, keys_per_machine, lifetime } = config.key_cache;
-        let memory = options.key_cache_memory.unwrap_or(KeyCache::DEFAULT_MEMORY);
+    pub(crate) fn from_config(config: &Config, keyring: Keyring, clock: Clock) -> Self {
+        let KeyCacheConfig { machines, keys_per_machine, lifetime, memory } = config.key_cache;
         let cache = KeyCache::with_memory(CacheLimits { machines, keys_per_machine, lifetime }, memory);
         Self::new(keyring, cache, CpuPool::all_but_one(), clock)
     }

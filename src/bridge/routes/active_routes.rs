@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use connector_api::{Connector, Fault, Status};
 use tokio::sync::watch;
@@ -10,7 +11,7 @@ use tokio::sync::watch;
 use super::RouteTable;
 use super::redaction::about_addresses;
 use super::return_entry::ReturnEntry;
-use crate::config::{Acknowledge, LogOptions, ManagementConfig, Options};
+use crate::config::{Acknowledge, Config, ManagementConfig};
 
 /// The routes and connectors that a bridge currently runs, and how it reports them. A reload replaces the whole set.
 #[derive(Default)]
@@ -18,7 +19,8 @@ pub(crate) struct ActiveRoutes {
     pub(crate) routes: Arc<RouteTable>,
     pub(crate) return_routes: Vec<Arc<ReturnEntry>>,
     pub(crate) connectors: BTreeMap<String, Arc<dyn Connector>>,
-    pub(crate) log: LogOptions,
+    /// `[log] heartbeat`.
+    pub(crate) heartbeat: Duration,
     /// The management APIs, by the name of their connector.
     pub(crate) management: BTreeMap<String, ManagementConfig>,
     /// The status of each connector's publishing connection; `inlets` has that of its consuming connection.
@@ -32,7 +34,7 @@ impl ActiveRoutes {
         routes: Arc<RouteTable>,
         return_routes: Vec<Arc<ReturnEntry>>,
         connectors: BTreeMap<String, Arc<dyn Connector>>,
-        options: &Options,
+        config: &Config,
     ) -> Self {
         let sends = |name: &str| routes.entries().iter().any(|route| route.config.to.connector == name);
         let receives = |name: &str| return_routes.iter().any(|route| route.config.from.connector == name);
@@ -46,8 +48,12 @@ impl ActiveRoutes {
             routes,
             return_routes,
             connectors,
-            log: options.log.clone(),
-            management: options.management.clone(),
+            heartbeat: config.log.heartbeat,
+            management: config
+                .connectors
+                .iter()
+                .filter_map(|(name, it)| Some((name.clone(), it.management.clone()?)))
+                .collect(),
         }
     }
 

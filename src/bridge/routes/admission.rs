@@ -10,8 +10,8 @@ use super::rejection::{Rejection, TimeLimitKind};
 use super::{RouteEntry, RouteTable};
 use crate::bridge::routes::destination_cache::DestinationCache;
 use crate::bridge::services::live::Reloadable;
-use crate::config::own_names::OwnNames;
-use crate::config::queue_name::is_destination;
+use crate::config::names::own_names::OwnNames;
+use crate::config::names::queue_name::is_destination;
 use crate::config::{Accepts, Expiry, Privacy, QueueManagerConfig};
 
 /// Admission checks for incoming messages: the queue must be known and of the right kind, and the message must not be

@@ -18,7 +18,6 @@ pub(super) mod registered;
 pub(super) mod rejection;
 pub(super) mod replies;
 pub(super) mod return_entry;
-mod settings;
 pub(super) mod sharing;
 pub(super) mod space;
 mod table;
@@ -48,7 +47,7 @@ use crate::bridge::encryption::protector::MessageProtector;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::JOURNAL;
 use crate::bridge::services::reader_lock::ReaderLock;
-use crate::config::{self, Options, RouteOptions};
+use crate::config::{self};
 use crate::security::{AccessList, SignaturePolicy, Trust};
 use crate::store::{QueueId, RetentionQueue, Store, WritePolicy};
 use crate::telemetry::RouteCounters;
@@ -58,8 +57,6 @@ use crate::telemetry::RouteCounters;
 pub struct RouteEntry {
     /// The route's configuration.
     pub config: config::Route,
-    /// The settings that `config` has no field for. Read them through the methods in `settings.rs`.
-    pub(crate) options: RouteOptions,
     /// The foreign computer that owns the queue, if any.
     pub(super) computer: Option<Arc<ForeignComputerEntry>>,
     /// The queue's display name, including the foreign computer, or `pull:` and the Windows machine.
@@ -114,14 +111,13 @@ impl RouteEntry {
     /// Builds a route's entry, keeping the queue state and counters from the previous table.
     fn new(
         config: config::Route,
-        options: &Options,
         services: &RouteServices,
         listed: &BTreeMap<String, DirectoryAccess>,
         before: &RouteTable,
         table: &RouteTable,
     ) -> Result<Self, RouteTableError> {
-        let (records, queue_name) = (table.records(), options.queue_name(&config));
-        let computer = options.foreign.of_route(&config.name).and_then(|it| table.foreign().named(&it.name)).cloned();
+        let (records, queue_name) = (table.records(), config.queue_name());
+        let computer = config.from.computer.as_ref().and_then(|name| table.foreign().named(name)).cloned();
         let path = queue_name.to_lowercase();
         let queue = services.store.queue(&path)?;
         let journal = match config.from.journal {
@@ -164,7 +160,6 @@ impl RouteEntry {
             queue_name,
             path,
             queue,
-            options: options.route(&config.name),
             config,
         })
     }
@@ -182,6 +177,11 @@ impl RouteEntry {
         let is_private = matches!(from.queue, QueuePath::Private { .. });
         let public = (!is_private).then_some(FormatName::Public { queue: guid, suffix: None });
         std::iter::once(private).chain(public).collect()
+    }
+
+    /// Returns whether the route pulls from a queue on Windows, so that no sender can address it.
+    pub(crate) const fn is_pulling(&self) -> bool {
+        self.config.from.pull.is_some()
     }
 
     /// Returns the queue's name in the store.

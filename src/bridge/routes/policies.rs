@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::RouteTableError;
 use super::rejection::AccessListSource;
-use crate::config::{self, CipherChoice, Hash, Options, Signature};
+use crate::config::{self, CipherChoice, Hash, Signature};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::security::{AccessList, CipherPolicy, HashAlgorithm, SignaturePolicy, SignatureVersion, Trust};
 
@@ -71,15 +71,14 @@ pub(super) fn access_lists(
 /// An external directory is not queried here: it may be unreachable at startup, and its answers change.
 pub(in crate::bridge) async fn listed_access(
     routes: &[config::Route],
-    options: &Options,
     name: &str,
     directory: Option<&dyn Directory>,
 ) -> Result<BTreeMap<String, DirectoryAccess>, Unavailable> {
     let mut listed = BTreeMap::new();
     let Some(directory) = directory else { return Ok(listed) };
     for route in routes.iter().filter(|route| route.from.in_directory) {
-        let identity = options.queue_name(route).to_lowercase();
-        let machine = options.foreign.machine_of(&route.name, name).to_owned();
+        let identity = route.queue_name().to_lowercase();
+        let machine = route.owner(name).to_owned();
         let path = PathName { machine, queue: route.from.queue.clone() };
         if directory.is_kept_elsewhere() {
             // External directories do not list private queues.

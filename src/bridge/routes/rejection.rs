@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use msmq::wire::{Guid, MessageClass};
 
-use crate::config::machine_address::MachineAddress;
+use crate::config::names::machine_address::MachineAddress;
 use crate::security::{AccessDenied, BadSignature, DecryptError, Untrusted, WrongOwner};
 
 /// The reason for refusing a message. [`Rejection::terms`] gives the acknowledgment class and metric label; `Display`

@@ -11,8 +11,8 @@ use self::endpoints::EndpointTable;
 use self::pulled::PulledQueues;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::peers::locator::Locator;
-use crate::config::reply_to::queue_name;
-use crate::config::{AmqpSource, Brokers, Config, Destination, Options, ReturnRoute, Route};
+use crate::config::names::reply_to::queue_name;
+use crate::config::{AmqpSource, Brokers, Config, Destination, ReturnRoute, Route};
 
 /// Maps an MSMQ response queue to the broker queue whose route delivers to it, for use as the reply-to address.
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ impl ReplyAddresses {
 
 /// Returns the lookup key for a name. MSMQ compares names case-insensitively.
 fn identity(name: &FormatName) -> String {
-    crate::config::queue_name::folded(name)
+    crate::config::names::queue_name::folded(name)
 }
 
 /// Maps a broker address to the local MSMQ queue that is forwarded to it. Covers only routes with a fixed routing key.
@@ -94,31 +94,26 @@ pub(crate) struct QueuesOfConnector<'a> {
 }
 
 impl OwnQueues {
-    /// Builds the map from these routes, as queues of the machine `name`.
-    pub fn new(name: &str, routes: &[Route]) -> Self {
-        Self::with_options(name, routes, &Options::default())
-    }
-
     /// Builds the map from a complete configuration.
-    pub(crate) fn from_config(config: &Config, options: &Options) -> Self {
-        let queues = Self::with_options(&config.queue_manager.name, &config.routes, options);
+    pub(crate) fn from_config(config: &Config) -> Self {
+        let queues = Self::of_routes(&config.queue_manager.name, &config.routes);
         Self {
-            endpoints: Reloadable::new(EndpointTable::new(config, options)),
+            endpoints: Reloadable::new(EndpointTable::new(config)),
             sources: config.return_routes.iter().map(|route| queue_name(&route.from.queue).into_owned()).collect(),
             brokers: Brokers::of(config),
-            pulled: PulledQueues::new(config, options),
+            pulled: PulledQueues::new(config),
             ..queues
         }
     }
 
-    /// Like [`Self::new`], where some queues belong to foreign computers, and pulling routes have none.
-    fn with_options(name: &str, routes: &[Route], options: &Options) -> Self {
+    /// Builds the map from these routes of the machine `name`. A pulling route has no queue on it.
+    fn of_routes(name: &str, routes: &[Route]) -> Self {
         let mut queues = HashMap::<_, Vec<_>>::new();
-        for route in routes.iter().filter(|route| options.pull(&route.name).is_none()) {
+        for route in routes.iter().filter(|route| route.from.pull.is_none()) {
             let Some(key) = route.to.reply_key() else { continue };
             let direct = DirectName {
                 protocol: Protocol::Os,
-                address: options.machine_of(&route.name, name).to_owned(),
+                address: route.addressed_machine(name).to_owned(),
                 queue: route.from.queue.clone(),
             };
             queues

@@ -11,8 +11,8 @@ use super::registered::{DirectoryRefresh, QueueIdRecords};
 use super::{RouteEntry, RouteServices};
 use crate::bridge::services::queue_names::JOURNAL;
 use crate::bridge::services::reader_lock::ReaderLocks;
-use crate::config::queue_name::folded;
-use crate::config::{self, Options};
+use crate::config::names::queue_name::folded;
+use crate::config::{self};
 use crate::directory::PathName;
 use crate::store::{QueueId, Store, StoreError};
 
@@ -73,9 +73,9 @@ pub enum RouteTableError {
 
 /// Requests all new queues at once, so that they share commits. [`RouteEntry::new`] waits for each and reports
 /// failures.
-fn request_queues(routes: &[config::Route], options: &Options, store: &Store) {
+fn request_queues(routes: &[config::Route], store: &Store) {
     for route in routes {
-        let path = options.queue_name(route).to_lowercase();
+        let path = route.queue_name().to_lowercase();
         drop(store.queue_when_made(&path));
         if route.from.journal.is_some() {
             drop(store.queue_when_made(&format!("{path};{JOURNAL}")));
@@ -94,19 +94,7 @@ impl RouteTable {
     /// # Errors
     /// Returns every error found.
     pub fn build(
-        routes: Vec<config::Route>,
-        services: &RouteServices,
-        listed: &BTreeMap<String, DirectoryAccess>,
-        before: &Self,
-        renewed: impl Fn(&config::Route) -> bool,
-    ) -> Result<Self, Vec<RouteTableError>> {
-        Self::build_with(routes, &Options::default(), services, listed, before, renewed)
-    }
-
-    /// Like [`Self::build`], with per-route options.
-    pub(crate) fn build_with(
-        routes: Vec<config::Route>,
-        options: &Options,
+        config: &config::Config,
         services: &RouteServices,
         listed: &BTreeMap<String, DirectoryAccess>,
         before: &Self,
@@ -119,21 +107,20 @@ impl RouteTable {
         };
         let records = records.map_err(|error| vec![error.into()])?;
         let (reader_locks, source) = (before.reader_locks.clone(), before.source.clone());
-        let foreign = ForeignComputerTable::new(&options.foreign, services.own, records.clone());
+        let foreign = ForeignComputerTable::new(&config.foreign, services.own, records.clone());
         let mut table = Self { foreign, reader_locks, records, source, ..Self::default() };
         let mut errors = Vec::new();
-        request_queues(&routes, options, &services.store);
-        for config in routes {
-            let same = before.by_name(&config.name).filter(|entry| {
-                entry.config == config
-                    && entry.options == options.route(&config.name)
+        request_queues(&config.routes, &services.store);
+        for route in &config.routes {
+            let same = before.by_name(&route.name).filter(|entry| {
+                entry.config == *route
                     && entry.computer.as_ref().map(|computer| &computer.config)
-                        == options.foreign.of_route(&config.name)
-                    && !renewed(&config)
+                        == route.from.computer.as_ref().and_then(|name| config.foreign.get(name))
+                    && !renewed(route)
             });
             let entry = match same {
                 Some(entry) => Ok(Arc::clone(entry)),
-                None => RouteEntry::new(config, options, services, listed, before, &table).map(Arc::new),
+                None => RouteEntry::new(route.clone(), services, listed, before, &table).map(Arc::new),
             };
             match entry.and_then(|entry| table.add(entry)) {
                 Ok(()) => {}

@@ -16,8 +16,8 @@ use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::routes::{DirectoryAccess, RouteServices, RouteTable, RouteTableError, listed_access};
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::peers::locator::Locator;
-use crate::config::own_names::OwnNames;
-use crate::config::{Config, Options, Problem, Protection, Route, Severity};
+use crate::config::names::own_names::OwnNames;
+use crate::config::{Config, Problem, Protection, Severity};
 use crate::directory::Directory;
 use crate::telemetry::Counters;
 
@@ -60,7 +60,7 @@ pub struct ReloadPlan {
     listed: BTreeMap<String, DirectoryAccess>,
     own_queues: OwnQueues,
     names: OwnNames,
-    options: Options,
+    config: Arc<Config>,
     changes: ReloadChanges,
     /// What the changes mean for the messages that already wait.
     pub(crate) warnings: Vec<Problem>,
@@ -98,44 +98,25 @@ impl Reloader {
         self.0.operations.counters()
     }
 
-    /// Calls [`Self::plan_with`] with the default options. Refuses a route whose file has `from.machine`, because it
-    /// would listen instead of pulling.
-    ///
-    /// # Errors
-    /// Returns every problem found in the new configuration.
-    pub async fn plan(&self, renewal: ReloadInput<'_>) -> Result<ReloadPlan, Vec<Problem>> {
-        self.plan_with(renewal, &Options::default()).await
-    }
-
     /// Validates and prepares a reload. It changes nothing, except that the store may create queues.
     ///
     /// # Errors
     /// Returns every problem found in the new configuration.
-    pub async fn plan_with(&self, renewal: ReloadInput<'_>, options: &Options) -> Result<ReloadPlan, Vec<Problem>> {
+    pub async fn plan(&self, renewal: ReloadInput<'_>) -> Result<ReloadPlan, Vec<Problem>> {
         let Inner { name, route_services, locator, operations, .. } = &*self.0;
         let ReloadInput { config, connectors: others, routes: renewed, directory } = renewal;
         let before = operations.active_routes();
         let fault = |route: &str, key: Option<&str>, text: String| of_route(config, route, key, text);
-        options
-            .check_pull_sources(config)
-            .map_err(|lost| vec![fault(&lost.route, Some("from.machine"), lost.to_string())])?;
         let mut faults = Vec::new();
-        let listed = match listed_access(&config.routes, options, name, directory).await {
+        let listed = match listed_access(&config.routes, name, directory).await {
             Ok(listed) => listed,
             Err(unavailable) => return Err(vec![fault("", Some("directory"), unavailable.to_string())]),
         };
         let is_other = |connector: &str| others.contains_key(connector);
         let anew = config.routes.iter().filter(|route| renewed.contains(&route.name) || is_other(&route.to.connector));
         let anew: BTreeSet<_> = anew.map(|route| route.name.clone()).collect();
-        let table = build(
-            config.routes.clone(),
-            options.clone(),
-            route_services.clone(),
-            listed.clone(),
-            Arc::clone(&before),
-            anew,
-        )
-        .await;
+        let shared = Arc::new(config.clone());
+        let table = build(Arc::clone(&shared), route_services.clone(), listed.clone(), Arc::clone(&before), anew).await;
         let table = table.unwrap_or_else(|errors| {
             faults.extend(errors.into_iter().map(|error| match &error {
                 RouteTableError::PrivateId { second, .. } => {
@@ -150,13 +131,12 @@ impl Reloader {
         let mut return_routes = Vec::new();
         for route in &config.return_routes {
             let same = returns.get(&route.name).copied().filter(|entry| entry.config == *route);
-            let same = same.filter(|entry| entry.has_options(options));
             let same = same.filter(|_| !(renewed.contains(&route.name) || is_other(&route.from.connector)));
-            let new = || Arc::new(ReturnEntry::new(route.clone(), options, &before.return_routes));
+            let new = || Arc::new(ReturnEntry::new(route.clone(), &before.return_routes));
             return_routes.push(same.map_or_else(new, Arc::clone));
         }
         let mut connectors = BTreeMap::new();
-        for name in config.all_connectors().keys() {
+        for name in config.connectors.keys() {
             let connector = others.get(name).or_else(|| before.connectors.get(name));
             connectors.extend(connector.map(|connector| (name.clone(), Arc::clone(connector))));
         }
@@ -182,12 +162,21 @@ impl Reloader {
             routes: of_all_routes(&before, &table, &return_routes),
             connectors: of_connectors(&before.connectors, &connectors),
         };
-        let own_queues = OwnQueues::from_config(config, options);
+        let own_queues = OwnQueues::from_config(config);
         let names = OwnNames::new(name, config.queue_manager.accept_as.iter().map(String::as_str));
-        let options = options.clone();
         let warnings = BacklogWarnings { config, store: &route_services.store }.of_reload(&table, &before).await;
         let warnings = warnings.map_err(|error| vec![fault("", None, error.to_string())])?;
-        Ok(ReloadPlan { table, return_routes, connectors, listed, own_queues, names, options, changes, warnings })
+        Ok(ReloadPlan {
+            table,
+            return_routes,
+            connectors,
+            listed,
+            own_queues,
+            names,
+            config: shared,
+            changes,
+            warnings,
+        })
     }
 
     /// Applies a plan. Stopped routes may still be finishing their messages in flight when this returns.
@@ -196,7 +185,7 @@ impl Reloader {
     /// Fails if the bridge is stopping.
     pub async fn carry_out(&self, plan: ReloadPlan) -> Result<ReloadChanges, Stopping> {
         let Inner { route_services, locator, operations, routes, admission, .. } = &*self.0;
-        let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, options, changes, .. } = plan;
+        let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, config, changes, .. } = plan;
         let configs: Vec<_> = return_routes.iter().map(|entry| entry.config.clone()).collect();
         let replies = reply_addresses(&configs, &own_queues, locator).await;
         // Only the next delivery shows whether its publisher has been corrected.
@@ -205,13 +194,13 @@ impl Reloader {
         }
         let table = Arc::new(table);
         table.list(&listed);
-        locator.set_addresses(&options);
+        locator.set_addresses(&config);
         locator.resolve_again();
         route_services.replies.replace(replies);
         operations.own_queues().replace(own_queues);
         let has_other_computers = !routes.now().foreign().is_same(table.foreign());
         routes.replace(Arc::clone(&table));
-        operations.run(ActiveRoutes::new(table, return_routes, connectors, &options))?;
+        operations.run(ActiveRoutes::new(table, return_routes, connectors, &config))?;
         // Only after the routes are in place, because senders reconnect and resend held messages at once.
         if let Some(sessions) = admission.rename(names, has_other_computers) {
             tracing::info!(
@@ -228,17 +217,14 @@ impl Reloader {
 /// Builds the route table on a blocking thread: creating a queue waits for the disk, and CA files may be on a network
 /// file system.
 async fn build(
-    routes: Vec<Route>,
-    options: Options,
+    config: Arc<Config>,
     route_services: RouteServices,
     listed: BTreeMap<String, DirectoryAccess>,
     before: Arc<ActiveRoutes>,
     anew: BTreeSet<String>,
 ) -> Result<RouteTable, Vec<RouteTableError>> {
     let build = move || {
-        RouteTable::build_with(routes, &options, &route_services, &listed, &before.routes, |route| {
-            anew.contains(&route.name)
-        })
+        RouteTable::build(&config, &route_services, &listed, &before.routes, |route| anew.contains(&route.name))
     };
     let built = tokio::task::spawn_blocking(build).await;
     built.unwrap_or_else(|error| Err(vec![RouteTableError::Lost(error.to_string())]))

@@ -33,7 +33,7 @@ use crate::bridge::routes::admission::{ACKS, Admission};
 use crate::bridge::routes::registered::DirectoryPoller;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
-use crate::bridge::routes::{RouteServices, RouteTable, RouteTableError, listed_access};
+use crate::bridge::routes::{RouteServices, RouteTable, listed_access};
 use crate::bridge::security_checks::SecurityChecker;
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::Balances;
@@ -62,7 +62,7 @@ use crate::bridge::tracking::queues::outgoing::{OpenedQueues, OutgoingQueues};
 use crate::bridge::tracking::queues::refused::RefusedQueue;
 use crate::bridge::tracking::queues::system::SystemQueues;
 use crate::bridge::tracking::requests::Requests;
-use crate::config::{Config, Options, QueueManagerConfig};
+use crate::config::{Config, QueueManagerConfig};
 use crate::directory::Directory;
 use crate::security::SendKeyCache;
 use crate::store::Store;
@@ -74,27 +74,17 @@ const SEND_KEY_LIFETIME: Duration = Duration::from_mins(10);
 const ACK_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Bridge {
-    /// Calls [`Self::start_with`] with the default options. Refuses a route whose file has `from.machine`, because it
-    /// would listen instead of pulling.
+    /// Opens the ports and starts the routes.
     pub async fn start(parts: BridgeParts) -> Result<Self, StartError> {
-        Self::start_with(parts, &Options::default()).await
-    }
-
-    /// Opens the ports and starts the routes. `parts.config` and `options` come from [`crate::config::Settings::split`].
-    pub async fn start_with(parts: BridgeParts, options: &Options) -> Result<Self, StartError> {
-        let BridgeParts { mut config, guid, store, connectors, places, keyring, credentials, directory, clock, chance } =
+        let BridgeParts { config, guid, store, connectors, places, keyring, credentials, directory, clock, chance } =
             parts;
         check_connectors(&config, &connectors)?;
-        options.check_pull_sources(&config).map_err(|lost| RouteTableError::Lost(lost.to_string()))?;
-        let decryptor = BodyDecryptor::from_config(&config, options, keyring, clock);
+        let decryptor = BodyDecryptor::from_config(&config, keyring, clock);
         let services = Arc::new(services(store, &config, clock, chance, &decryptor)?);
-        let routing =
-            RoutingLayer::build(&services, &mut config, options, guid, directory.clone(), decryptor, credentials)
-                .await?;
+        let routing = RoutingLayer::build(&services, &config, guid, directory.clone(), decryptor, credentials).await?;
         let (manager, switches) = (&config.queue_manager, StopSignals::new());
         let (ports, sessions, mut background) = (Ports::open(manager)?, Sessions::new(places), JoinSet::new());
-        let (queues, opened) =
-            QueueLayer::open(&services, (&config, options), guid, &routing, &switches, &mut background).await?;
+        let (queues, opened) = QueueLayer::open(&services, &config, guid, &routing, &switches, &mut background).await?;
         let (stop, drain) = (&switches.close.1, &switches.drain.1);
 
         let ack_receiver = queues.ack_receiver(&services, &routing);
@@ -158,9 +148,8 @@ impl Bridge {
             shutdown_timeout: manager.shutdown_timeout,
         };
         let (operations, losses) = RouteSupervisor::new(dependencies, active_routes.clone());
-        let return_routes =
-            config.return_routes.into_iter().map(|route| Arc::new(ReturnEntry::new(route, options, &[])));
-        operations.run(ActiveRoutes::new(routes.now(), return_routes.collect(), connectors, options))?;
+        let return_routes = config.return_routes.iter().map(|route| Arc::new(ReturnEntry::new(route.clone(), &[])));
+        operations.run(ActiveRoutes::new(routes.now(), return_routes.collect(), connectors, &config))?;
         let (settings, name, shared) = (link_settings(manager, guid), manager.name.clone(), operations.clone());
         let listener = ListenerContext { clock, settings, reception: Arc::clone(&reception), sessions };
         let net = ports.serve(listener, active_routes, stop);
@@ -197,28 +186,25 @@ struct RoutingLayer {
 }
 
 impl RoutingLayer {
-    /// Takes the routes from MSMQ out of `config`, and creates their queues.
+    /// Creates the queues of the routes from MSMQ.
     async fn build(
         services: &Services,
-        config: &mut Config,
-        options: &Options,
+        config: &Config,
         own: Guid,
         directory: Option<Arc<dyn Directory>>,
         decryptor: BodyDecryptor,
         credentials: Option<Credentials>,
     ) -> Result<Self, StartError> {
-        let own_queues = OwnQueues::from_config(config, options);
-        let routes = std::mem::take(&mut config.routes);
+        let own_queues = OwnQueues::from_config(config);
         let manager = &config.queue_manager;
-        let listed = listed_access(&routes, options, &manager.name, directory.as_deref()).await?;
+        let listed = listed_access(&config.routes, &manager.name, directory.as_deref()).await?;
         let return_addresses = ReturnAddresses::load(&services.store)?;
-        let locator = Locator::new(directory, return_addresses.clone()).with_addresses(options);
+        let locator = Locator::new(directory, return_addresses.clone()).with_addresses(config);
         let protector = protector(config, own, credentials, &locator, &decryptor, services.clock)?;
         let route_services =
             RouteServices::from_config(config, &own_queues, own, &services.store, &decryptor, &protector).await;
         let own_queues = Reloadable::new(own_queues);
-        let routes =
-            RouteTable::build_with(routes, options, &route_services, &listed, &RouteTable::default(), |_| false);
+        let routes = RouteTable::build(config, &route_services, &listed, &RouteTable::default(), |_| false);
         let routes = Reloadable::new(routes.map_err(StartError::first)?);
         let admission = Arc::new(Admission::from_config(manager, own, routes.clone()));
         Ok(Self { route_services, routes, own_queues, admission, locator, return_addresses })
@@ -241,7 +227,7 @@ struct QueueLayer {
 impl QueueLayer {
     async fn open(
         services: &Arc<Services>,
-        (config, options): (&Config, &Options),
+        config: &Config,
         own: Guid,
         routing: &RoutingLayer,
         switches: &StopSignals,
@@ -276,7 +262,7 @@ impl QueueLayer {
             insecure_nacks: config.queue_manager.insecure_nacks,
             return_addresses: routing.return_addresses.clone(),
         };
-        let refused_quota = options.refused_quota(store.quota());
+        let refused_quota = config.store.refused_quota();
         Ok((
             Self {
                 rollback,
@@ -533,7 +519,7 @@ mod tests {
         let store = Store::open(&folder.path().join("store.redb"), options).unwrap();
         let locator = Locator::new(None, ReturnAddresses::load(&store).unwrap());
         let clock = Clock::start();
-        let decryptor = BodyDecryptor::from_config(&config, &Options::default(), Keyring::default(), clock);
+        let decryptor = BodyDecryptor::from_config(&config, Keyring::default(), clock);
         let protector = protector(&config, Guid::NULL, None, &locator, &decryptor, clock).unwrap();
 
         let opening = decryptor.cpu_pool().stop().await;

@@ -233,7 +233,7 @@ impl RouteSupervisor {
     fn forward(&self, entry: &Arc<RouteEntry>, connector: Arc<dyn Connector>, stop: Stop) -> BoxFuture<'static, bool> {
         let RouteDependencies { services, locator, queue_opener, retry_interval, drain, shutdown_timeout, .. } =
             &self.0.dependencies;
-        let puller = entry.pull().cloned().map(|source| Puller {
+        let puller = entry.config.from.pull.as_ref().cloned().map(|source| Puller {
             route: Arc::clone(entry),
             source,
             services: Arc::clone(services),
@@ -381,8 +381,8 @@ impl Route {
     /// Returns what the route declares in its broker; `None` without `declare = true`.
     fn topology(&self) -> Option<Vec<QueueDeclaration>> {
         match self {
-            Self::Out(entry) => entry.declarations(),
-            Self::In(entry) => entry.declarations(),
+            Self::Out(entry) => entry.config.declarations(),
+            Self::In(entry) => entry.config.declarations(),
         }
     }
 

@@ -15,7 +15,7 @@ use msmq::wire::Guid;
 
 use super::reload::ReloadInput;
 use super::{Bridge, BridgeParts};
-use crate::config::{Config, Settings};
+use crate::config::Config;
 use crate::security::Keyring;
 use crate::store::{Store, StoreOptions};
 
@@ -32,7 +32,7 @@ fn config(folder: &Path, from: &str) -> Config {
     fs::create_dir_all(folder.join("routes")).unwrap();
     fs::write(folder.join("routes/orders.toml"), route).unwrap();
     fs::write(folder.join("mqbridge.toml"), MAIN).unwrap();
-    Settings::load(&folder.join("mqbridge.toml"), |_| None).unwrap().split().0
+    crate::config::load(&folder.join("mqbridge.toml"), |_| None).unwrap()
 }
 
 fn parts(folder: &Path, from: &str) -> BridgeParts {

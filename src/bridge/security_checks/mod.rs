@@ -305,7 +305,7 @@ impl SecurityChecker {
             Some(signature) => self.verify_signature(message, signature, body).await?,
             None => (Authenticity::Unsigned, body),
         };
-        body.resolve(route.key_forms()).map_err(|parameters| ambiguous(parameters.cipher))?;
+        body.resolve(route.config.from.key_forms).map_err(|parameters| ambiguous(parameters.cipher))?;
         let owner = claimed.owner(&authenticity);
         if let Some(proof) = authenticity.proof() {
             self.counters.signatures.count(GENUINE);
@@ -338,7 +338,7 @@ fn mark_harmless(attempt: Option<DecryptionAttempt>) {
 /// body at once spares the RSA operation, and the sender's limit of failed attempts.
 fn is_always_ambiguous(message: &UserMessage, body: &EncryptedBody, route: &RouteEntry) -> bool {
     (body.cipher(), body.provider()) == (Cipher::Rc4, Provider::Base)
-        && route.key_forms().of_40_bits.is_none()
+        && route.config.from.key_forms.of_40_bits.is_none()
         && !message.properties.body.is_empty()
 }
 

@@ -8,8 +8,8 @@ use msmq::wire::{BaseHeader, Malformed, MessageId, QueuePath, UserMessage};
 
 use super::pulled::{InvalidPulledFrame, PulledPacket};
 use super::stored::{InvalidStoredPacket, read_packet};
-use crate::config::machines::split_origin;
-use crate::config::queue_name::is_journal;
+use crate::config::main_file::machines::split_origin;
+use crate::config::names::queue_name::is_journal;
 
 /// A decoded frame.
 #[derive(Debug)]

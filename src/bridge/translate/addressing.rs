@@ -9,9 +9,10 @@ use super::ids::{is_signed, message_id};
 use super::signed_headers::text;
 use super::{ReplyQueueLookup, Unsendable};
 use crate::bridge::routes::replies::OwnQueues;
-use crate::config::queue_name::{check_destination, is_same_name};
-use crate::config::reply_to::{find_target, queue_name};
-use crate::config::{Destination, Protection, ReturnRoute, check_sendable, wcf_address};
+use crate::config::names::queue_name::{check_destination, is_same_name};
+use crate::config::names::reply_to::{find_target, queue_name};
+use crate::config::names::wcf_address;
+use crate::config::{Destination, Protection, ReturnRoute, check_sendable};
 
 const RESPONSE_QUEUE: &str = "msmq-response-queue";
 const ADMIN_QUEUE: &str = "msmq-admin-queue";

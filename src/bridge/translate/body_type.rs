@@ -62,7 +62,7 @@ pub(super) fn content_type(
         (ConversionResult::Unread { .. }, _) | (ConversionResult::AsIs, None) => match body_type {
             BSTR | LPWSTR if !plaintext.is_some_and(is_evidently_utf8) => ("text/plain; charset=utf-16le", None),
             LPSTR if plaintext.is_some_and(<[u8]>::is_ascii) => (TEXT, None),
-            LPSTR => return of_8_bit_text(plaintext, route.body_reading().options.code_page),
+            LPSTR => return of_8_bit_text(plaintext, route.config.to.body.options.code_page),
             _ => (OCTETS, None),
         },
         (ConversionResult::AsIs, Some(configured)) => (configured, None),

@@ -149,23 +149,23 @@ impl ConversionResult {
         wanted: BodyConversion<OutputFormat>,
         reading: &BodyReading,
     ) -> Result<Self, ConversionError> {
-        let read = |form| msmq_bodies::read_with(body, body_type, form, &reading.options);
+        let read = |form| msmq_bodies::decode_body(body, body_type, form, &reading.options);
         let message = match reading.schema.as_ref().map(|it| it.to_json(body, body_type, reading.options.code_page)) {
             Some(Ok(SchemaBody { body, class, form, soap_action, .. })) => {
                 let source = BodySource { soap_action, text: None, class: Some(class) };
                 return Ok(Self::Done { body: body.into(), content_type: JSON, form, source });
             }
-            Some(Err(why)) => read(OutputFormat::Text).ok().filter(|it| it.decoded.content_type == JSON).ok_or(why)?,
+            Some(Err(why)) => read(OutputFormat::Text).ok().filter(|it| it.content_type == JSON).ok_or(why)?,
             None => read(wanted.form)?,
         };
         // Under the other policy, plain text is of more use decoded.
         let needs_json = wanted.form == OutputFormat::Json && wanted.policy == BodyPolicy::SetAside;
-        if needs_json && message.decoded.content_type != JSON && !body.is_empty() {
+        if needs_json && message.content_type != JSON && !body.is_empty() {
             return Err(ConversionError::NotJson);
         }
-        let source = BodySource { soap_action: message.soap_action, text: message.original, class: None };
-        Ok(match message.decoded {
-            DecodedBody { body, content_type, form: Some(form) } => {
+        let source = BodySource { soap_action: message.soap_action.clone(), text: message.original, class: None };
+        Ok(match message {
+            DecodedBody { body, content_type, form: Some(form), .. } => {
                 Self::Done { body: body.into_owned().into(), content_type, form, source }
             }
             DecodedBody { content_type, .. } => Self::Needless { content_type },

@@ -26,7 +26,7 @@ pub(in crate::bridge) fn mark_decrypted(amqp: &mut Message, route: &RouteEntry) 
     if route.config.reseal.is_some() {
         return Ok(());
     }
-    if let Some(broker) = route.exposed_broker() {
+    if let Some(broker) = route.config.to.exposed_broker.as_ref() {
         return Err(ExposedBody(broker.clone()));
     }
     amqp.headers.set(BODY_CRC, Value::Int(crc32fast::hash(amqp.body.bytes()).into()));

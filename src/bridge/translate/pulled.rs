@@ -6,7 +6,7 @@ use msmq::wire::{QueuePath, SystemQueue};
 use super::decrypted::WAS_ENCRYPTED;
 use super::signed_headers::text;
 use crate::bridge::services::stored_packet::PulledMessage;
-use crate::config::machines::split_origin;
+use crate::config::main_file::machines::split_origin;
 
 const PULLED_FROM: &str = "msmq-pulled-from";
 

@@ -15,7 +15,7 @@ use msmq::wire::{
 use super::Untranslatable;
 use super::to_msmq::header_values::is_lost;
 use crate::config::ExtensionPolicy;
-use crate::config::queue_name::{folded, is_same_name};
+use crate::config::names::queue_name::{folded, is_same_name};
 use crate::security::{CarriedSignature, SignatureVersion};
 
 const HEADER: &str = "msmq-signed-headers";

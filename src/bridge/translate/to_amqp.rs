@@ -11,7 +11,7 @@ use crate::bridge::encryption::reencryptor::Resealed;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::destination_cache::DestinationCache;
-use crate::config::queue_name::short_name;
+use crate::config::names::queue_name::short_name;
 use crate::config::{AmqpProperties, BODY_CLASS, Correlation, Expiry, ExtensionPolicy, Placeholder, fill};
 use crate::security::{BadSignature, CarriedSignature, ClearBody, Provider};
 
@@ -100,10 +100,10 @@ pub fn to_amqp(
     redelivered: bool,
     found: ProcessedBody,
 ) -> Result<Message, Untranslatable> {
-    let conversion = match (&found.contents, route.config.to.body) {
+    let conversion = match (&found.contents, route.config.to.body.conversion) {
         (ForwardedBody::Clear(clear), Some(body)) => {
             let body_type = message.properties.body_type;
-            ConversionResult::of(clear.plaintext(), body_type, body, route.body_reading(), message.is_encrypted())
+            ConversionResult::of(clear.plaintext(), body_type, body, &route.config.to.body, message.is_encrypted())
         }
         _ => ConversionResult::AsIs,
     };
@@ -118,7 +118,7 @@ pub(in crate::bridge) fn example_to_amqp(
     now: u64,
     found: ProcessedBody,
 ) -> Result<Message, Untranslatable> {
-    let Some(class) = route.body_reading().schema.as_ref().and_then(|schema| schema.classes().next()) else {
+    let Some(class) = route.config.to.body.schema.as_ref().and_then(|schema| schema.classes().next()) else {
         return to_amqp(message, route, now, false, found);
     };
     let conversion = ConversionResult::example(class.to_owned());
@@ -241,7 +241,7 @@ pub(in crate::bridge) fn forwarded(
 /// Applies [`AmqpProperties`] and `to.priority`. `is_unpacked` says that the message has a framework's headers.
 fn apply_settings(values: &PlaceholderValues<'_>, is_unpacked: bool, amqp: &mut Message) {
     let PlaceholderValues { message, route, class, .. } = *values;
-    let AmqpProperties { headers, kind, has_guid_ids, correlation } = route.amqp_properties();
+    let AmqpProperties { headers, kind, has_guid_ids, correlation } = &route.config.to.properties;
     for (name, value) in headers {
         amqp.headers.set(name.clone(), Value::Text(values.fill(value)));
     }
@@ -263,7 +263,7 @@ fn apply_settings(values: &PlaceholderValues<'_>, is_unpacked: bool, amqp: &mut 
         }
         _ => {}
     }
-    let Some(rule) = route.priority() else { return };
+    let Some(rule) = route.config.to.priority.as_ref() else { return };
     amqp.headers.set(PRIORITY, Value::Int(amqp.priority.into()));
     match rule.apply(Some(amqp.priority)) {
         Some(priority) => amqp.priority = priority,

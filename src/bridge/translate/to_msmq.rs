@@ -20,7 +20,7 @@ use super::windows_body::FOUND_CLASS;
 use crate::bridge::routes::replies::endpoints::Endpoints;
 use crate::bridge::routes::replies::{OwnQueues, QueuesOfConnector};
 use crate::bridge::routes::return_entry::ReturnEntry;
-use crate::config::queue_name::is_same_name;
+use crate::config::names::queue_name::is_same_name;
 use crate::config::{AckWanted, BODY_CLASS, Delivery, Destination, Protection, ReturnRoute, fill};
 use crate::security::SignatureVersion;
 use crate::store::Requester;
@@ -120,29 +120,29 @@ pub(in crate::bridge) fn returned(
     world: &TranslationContext<'_>,
     own_queues: &OwnQueues,
 ) -> Result<Translated, Unsendable> {
-    let table = route.translates_addresses().then(|| own_queues.endpoints());
+    let table = route.config.to.translate_addresses.then(|| own_queues.endpoints());
     let endpoints = table.as_ref().map(|table| table.of(&route.config.from.connector));
     // A signature covers the label and the priority.
     let may_override = route.config.protection != Protection::Transparent || !is_signed(incoming);
     let mut translated = match with_endpoints(incoming, &route.config, world, endpoints) {
-        Err(Unsendable::Label(_)) if may_override && route.label().is_some() => {
+        Err(Unsendable::Label(_)) if may_override && route.config.to.label.as_deref().is_some() => {
             let mut incoming = incoming.clone();
             incoming.headers.set("msmq-label", Value::Null);
             with_endpoints(&incoming, &route.config, world, endpoints)?
         }
         translated => translated?,
     };
-    if route.keeps_destination()
+    if route.config.keep_destination
         && let Ok(Some(signed)) = SignedHeaders::read(&incoming.headers)
     {
         signed.restore_destination(&translated.destination, &mut translated.message);
     }
     if may_override {
         let message = &mut translated.message;
-        if let Some(label) = route.label() {
+        if let Some(label) = route.config.to.label.as_deref() {
             message.properties.label = Some(checked_label(&filled_label(label, incoming, &route.config))?);
         }
-        if let Some(rule) = route.priority() {
+        if let Some(rule) = route.config.to.priority.as_ref() {
             let priority = rule.apply(incoming.priority).unwrap_or(BaseHeader::DEFAULT_PRIORITY);
             message.base.flags = priority.into();
         }

@@ -19,7 +19,8 @@ use super::signed_headers::text;
 use super::to_msmq::header_values::integer;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::cpu_pool::CpuPool;
-use crate::config::{BodyPolicy, Protection, ReturnRoute, wcf_address};
+use crate::config::names::wcf_address;
+use crate::config::{BodyPolicy, Protection, ReturnRoute};
 
 /// The header in which a converted delivery has the value of `{body_class}`. It is not sent.
 pub(super) const FOUND_CLASS: &str = "msmq-body-class";
@@ -33,11 +34,11 @@ pub(in crate::bridge) async fn for_windows(
     route: &ReturnEntry,
     cpu_pool: &CpuPool,
 ) -> Result<Option<IncomingMessage>, ConversionError> {
-    let (config, settings) = (&route.config, route.body_writing());
+    let (config, settings) = (&route.config, &route.config.to.body);
     if amqp10::is_encoded(incoming) {
         return Err(ConversionError::AmqpValue);
     }
-    if let Some(mut options) = settings.options(&config.to) {
+    if let Some(mut options) = settings.options() {
         if let WriteFormat::Wcf(call) = &mut options.format {
             // Without a destination the message fails anyway, and the cause is not its body.
             let Ok(queue) = destination(incoming, config) else { return Ok(None) };
@@ -78,7 +79,7 @@ async fn write_by_schema(
     });
     let written = written.await??;
     if let Some(reason) = written.warning {
-        if written.is_empty && route.body_writing().policy(&route.config.to) == BodyPolicy::SetAside {
+        if written.is_empty && route.config.to.body.policy == BodyPolicy::SetAside {
             return Err(ConversionError::Empty(reason));
         }
         tracing::warn!(
@@ -105,7 +106,7 @@ async fn write(
     }
     options.content_encoding = charset(incoming, true)?.map(|charset| charset.name().to_owned());
     let written =
-        by_size(body.len(), cpu_pool, move || msmq_bodies::write_with(&body, &media_type, &options)).await??;
+        by_size(body.len(), cpu_pool, move || msmq_bodies::encode_body(&body, &media_type, &options)).await??;
     Ok(with_body(incoming, written.body, written.body_type, written.content_type.to_owned(), None))
 }
 

@@ -13,10 +13,10 @@ use crate::bridge::{ProbeError, QueueProbe};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::problem_report::{QueueReport, ReportArgs};
 use crate::commands::pulling_route::probe_of;
-use crate::config::Settings;
-use crate::config::machines::PullSource;
-use crate::config::problem::Escaped;
-use crate::config::queue_name::is_journal;
+use crate::config::Config;
+use crate::config::main_file::machines::PullSource;
+use crate::config::names::queue_name::is_journal;
+use crate::config::reading::problem::Escaped;
 
 /// Each takes a file descriptor.
 const MACHINES_AT_ONCE: usize = 128;
@@ -41,9 +41,9 @@ struct CheckedRoute<'a> {
 }
 
 /// Prints one line for each pulling route. Takes no message.
-pub(super) async fn check(config: &Settings, report: &ReportArgs, context: &mut CommandContext<'_>) -> Exit {
+pub(super) async fn check(config: &Config, report: &ReportArgs, context: &mut CommandContext<'_>) -> Exit {
     let mut machines = BTreeMap::<_, Vec<_>>::new();
-    for route @ (_, source) in config.options.pulling_routes() {
+    for route @ (_, source) in config.pulling_routes() {
         machines.entry(&source.machine.name).or_default().push(route);
     }
     if machines.is_empty() && !report.is_wanted() {

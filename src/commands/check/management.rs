@@ -6,17 +6,19 @@ use super::overview::Promises;
 use crate::bridge::operator::review::{self, Review};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::write_escaped;
-use crate::config::{Problem, Settings, Severity};
+use crate::config::{Config, Problem, Severity};
 
 /// Fails if the API can't be read, or a route can deliver nothing. Other settings may be intended, and are only
 /// warnings.
 pub(super) async fn check(
-    config: &Settings,
+    config: &Config,
     connector: &str,
     context: &mut CommandContext<'_>,
     all_promises: &mut Promises,
 ) -> (Exit, Vec<Problem>) {
-    let Some(management) = config.options.management.get(connector) else { return (Exit::Done, Vec::new()) };
+    let Some(management) = config.connectors.get(connector).and_then(|it| it.management.as_ref()) else {
+        return (Exit::Done, Vec::new());
+    };
     let topology = match review::read(management, Clock::start()).await {
         Ok(topology) => topology,
         Err(fault) => {
@@ -25,19 +27,13 @@ pub(super) async fn check(
         }
     };
     let from_msmq = config.routes.iter().filter(|route| route.to.connector == connector);
-    let from_msmq: Vec<_> = from_msmq.map(|route| (route, config.options.route(&route.name))).collect();
     let to_msmq = config.return_routes.iter().filter(|route| route.from.connector == connector);
-    let to_msmq: Vec<_> = to_msmq.map(|route| (route, config.options.return_route(&route.name))).collect();
-    let Review { findings, unseen, waits, promises, .. } = Review::new(
-        &topology,
-        management,
-        from_msmq.iter().map(|(route, options)| (*route, options)),
-        to_msmq.iter().map(|(route, options)| (*route, options)),
-    );
+    let Review { findings, unseen, waits, promises, .. } =
+        Review::new(&topology, management, from_msmq.clone(), to_msmq);
     let _ = writeln!(context.out, "connector {connector}: read bindings and policies from {}", management.url);
-    for (route, options) in &from_msmq {
+    for route in from_msmq {
         // A route that is not announced as transactional may never get a message that waits.
-        if let Some(Some(why)) = waits.get(&route.name).filter(|_| route.is_ordered(options, route.from.announced)) {
+        if let Some(Some(why)) = waits.get(&route.name).filter(|_| route.is_ordered(route.from.announced)) {
             let _ = write_escaped!(
                 context.out,
                 "route {}: waits for each confirm to keep its order, because {why}",

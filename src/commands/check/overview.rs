@@ -5,17 +5,17 @@ use std::fmt::Write as _;
 
 use crate::commands::context::Exit;
 use crate::commands::layout::Table;
-use crate::config::promise::Promise;
-use crate::config::{Protection, SecurityMode, Settings};
+use crate::config::describing::promise::Promise;
+use crate::config::{Config, Protection, SecurityMode};
 use crate::telemetry::text::counted;
 
 /// The promise of each route, by its name.
 pub(super) type Promises = BTreeMap<String, Promise>;
 
 /// Returns the table of routes. If `is_verbose`, each distinct promise precedes it in full.
-pub(super) fn routes(config: &Settings, promises: &Promises, is_verbose: bool) -> String {
+pub(super) fn routes(config: &Config, promises: &Promises, is_verbose: bool) -> String {
     let from_msmq = config.routes.iter().map(|route| {
-        let direction = if config.options.pull(&route.name).is_some() { "pulls MSMQ" } else { "from MSMQ" };
+        let direction = if route.from.pull.is_some() { "pulls MSMQ" } else { "from MSMQ" };
         (&route.name, direction, route.mode == SecurityMode::Transparent)
     });
     let to_msmq = config.return_routes.iter();

@@ -13,8 +13,8 @@ use super::view::{DirectoryQueueView, DirectoryView, MachineView, render};
 use crate::commands::configuration::show;
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::{CommandOutput, write_escaped};
-use crate::config::problem::{Escaped, Quoted};
-use crate::config::{Authenticate, Config, LdapConfig, Privacy, Problem, Problems, Route, Senders, Settings, Severity};
+use crate::config::reading::problem::{Escaped, Quoted};
+use crate::config::{Authenticate, Config, LdapConfig, Privacy, Problem, Problems, Route, Senders, Severity};
 use crate::daemon::configuration::references::{of_foreign_computer, route_warning};
 use crate::directory::ldap::{Account, DirectoryCounts, LdapDirectory};
 use crate::directory::{
@@ -88,17 +88,13 @@ pub fn survey_line(base_dn: &str, survey: &DirectoryCounts) -> String {
 }
 
 /// [`check_domain`], including the queues of foreign computers.
-pub(super) async fn check_domain_rights(
-    config: &Settings,
-    ldap: &LdapConfig,
-    context: &mut CommandContext<'_>,
-) -> Exit {
+pub(super) async fn check_domain_rights(config: &Config, ldap: &LdapConfig, context: &mut CommandContext<'_>) -> Exit {
     survey(config, ldap, &open(ldap), context).await.map_or_else(|exit| exit, |_| Exit::Done)
 }
 
 /// [`check_domain_online`], including the foreign computers.
 pub(crate) async fn check_domain_with(
-    config: &Settings,
+    config: &Config,
     ldap: &LdapConfig,
     context: &mut CommandContext<'_>,
 ) -> (Exit, Problems) {
@@ -137,7 +133,7 @@ pub(crate) async fn check_domain_with(
 
 /// Returns warnings for differences between the domain and the configuration, and for `senders` entries that are not
 /// security groups.
-async fn warnings(config: &Settings, directory: &LdapDirectory) -> Result<Vec<Problem>, Unavailable> {
+async fn warnings(config: &Config, directory: &LdapDirectory) -> Result<Vec<Problem>, Unavailable> {
     let manager = &config.queue_manager;
     // Without an identity, the bridge has no GUIDs to compare yet.
     let identity = Identity::open(&manager.state_dir, config.keys.private_key_file.as_deref());
@@ -151,7 +147,7 @@ async fn warnings(config: &Settings, directory: &LdapDirectory) -> Result<Vec<Pr
         let key = Some("queue_manager".to_owned());
         found.extend(complaint.map(|text| Problem { severity: Severity::Warning, file, line: None, key, text }));
     }
-    let foreign = &config.options.foreign;
+    let foreign = &config.foreign;
     for computer in foreign.iter() {
         found.extend(of_foreign_computer(
             config,
@@ -228,7 +224,7 @@ fn sender_warning(name: &str, account: Account) -> Option<String> {
 
 /// Prints the object counts. Prints the warnings about the directory, and returns them with their keys.
 async fn survey(
-    config: &Settings,
+    config: &Config,
     ldap: &LdapConfig,
     directory: &LdapDirectory,
     context: &mut CommandContext<'_>,
@@ -263,7 +259,7 @@ async fn survey(
 }
 
 /// Returns a warning for each right that the routes need, and that the bridge's account lacks.
-async fn missing_rights(config: &Settings, directory: &LdapDirectory) -> Result<Vec<String>, Unavailable> {
+async fn missing_rights(config: &Config, directory: &LdapDirectory) -> Result<Vec<String>, Unavailable> {
     let mut warnings = Vec::new();
     let mut lists = Vec::new();
     for route in &config.routes {
@@ -287,8 +283,8 @@ fn needs_registered_signer(route: &Route) -> bool {
 }
 
 /// Returns the name of a route's queue in Active Directory, if it can have an object there.
-fn directory_path(config: &Settings, route: &Route) -> Option<PathName> {
-    let machine = config.options.foreign.machine_of(&route.name, &config.queue_manager.name).to_owned();
+fn directory_path(config: &Config, route: &Route) -> Option<PathName> {
+    let machine = route.owner(&config.queue_manager.name).to_owned();
     Some(PathName { machine, queue: route.from.queue.clone() })
         .filter(|path| !path.is_private() && route.from.in_directory)
 }

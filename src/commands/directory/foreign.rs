@@ -9,7 +9,7 @@ use super::error::RegistrationError;
 use super::initial::InitialChanges;
 use super::registration::{ObjectArgs, default_computer_dn};
 use crate::commands::files;
-use crate::config::{Config, ForeignComputer, Settings};
+use crate::config::{Config, ForeignComputer};
 use crate::directory::PublicKeys;
 use crate::directory::ldap::Registrar;
 use crate::directory::registration::{
@@ -69,11 +69,7 @@ impl ForeignRegistrationOptions<'_> {
     }
 
     /// Adds the changes for a directory in which none of the computers' queue managers is registered.
-    pub(super) fn add_initial(
-        &self,
-        settings: &Settings,
-        changes: &mut InitialChanges,
-    ) -> Result<(), RegistrationError> {
+    pub(super) fn add_initial(&self, settings: &Config, changes: &mut InitialChanges) -> Result<(), RegistrationError> {
         for (computer, config) in settings.foreign_machines() {
             let dn = changes.dn_of(&computer.name).map_or_else(|| self.default_dn(&config), Ok)?;
             changes.add(&self.registration(computer, &config, dn)?)?;
@@ -84,7 +80,7 @@ impl ForeignRegistrationOptions<'_> {
     /// Returns the changes that the directory still needs. A computer keeps its site unless `replace_sites` is set.
     pub(super) async fn missing_changes(
         &self,
-        settings: &Settings,
+        settings: &Config,
         registrar: &Registrar,
         (take_over, replace_sites): (bool, bool),
     ) -> Result<Vec<Change>, RegistrationError> {
@@ -109,7 +105,7 @@ impl ForeignRegistrationOptions<'_> {
 
     pub(super) async fn findings(
         &self,
-        settings: &Settings,
+        settings: &Config,
         registrar: &Registrar,
     ) -> Result<Vec<Finding>, RegistrationError> {
         let mut all = Vec::new();

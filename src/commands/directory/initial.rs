@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::error::RegistrationError;
 use super::registration::ObjectArgs;
-use crate::config::Settings;
+use crate::config::Config;
 use crate::directory::ldap::Registrar;
 use crate::directory::registration::{
     Change, ExistingObjects, Object, Registration, changes, render, render_as_comments,
@@ -21,10 +21,10 @@ pub(super) struct InitialChanges {
 }
 
 impl InitialChanges {
-    pub(super) async fn read(registrar: &Registrar, settings: &Settings, object: &ObjectArgs) -> Result<Self, String> {
-        let foreign = settings.options.foreign.iter().map(|computer| (&computer.name, None));
+    pub(super) async fn read(registrar: &Registrar, config: &Config, object: &ObjectArgs) -> Result<Self, String> {
+        let foreign = config.foreign.iter().map(|computer| (&computer.name, None));
         let mut computers = BTreeMap::new();
-        for (name, dn) in foreign.chain([(&settings.queue_manager.name, object.computer_dn.clone())]) {
+        for (name, dn) in foreign.chain([(&config.queue_manager.name, object.computer_dn.clone())]) {
             let dn = if dn.is_some() { dn } else { registrar.computer_named(name).await? };
             if let Some(dn) = dn {
                 computers.extend(registrar.find(&dn).await?.computer.map(|computer| (name.clone(), computer)));

@@ -18,7 +18,7 @@ use crate::commands::configuration::{ConfigArgs, load_using};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::init::adopt;
 use crate::commands::output::{said_as_json, write_escaped};
-use crate::config::{Config, Secret, Settings};
+use crate::config::{Config, Secret};
 use crate::directory::ldap::Registrar;
 use crate::directory::published::read_public_keys;
 use crate::directory::registration::{
@@ -73,7 +73,7 @@ fn site_guids(args: &RegisterArgs) -> Result<Vec<Guid>, RegistrationError> {
 }
 
 /// Runs `directory register --ldif`. It reads the sites and the computers if it can, but needs no login.
-async fn read_and_print_ldif(settings: &Settings, args: &RegisterArgs, context: &mut CommandContext<'_>) -> Exit {
+async fn read_and_print_ldif(settings: &Config, args: &RegisterArgs, context: &mut CommandContext<'_>) -> Exit {
     let mut site_guids = site_guids(args);
     let mut changes = InitialChanges::default();
     match open(settings, &args.object, &args.login).await {
@@ -93,7 +93,7 @@ async fn read_and_print_ldif(settings: &Settings, args: &RegisterArgs, context: 
 }
 
 fn print_ldif_for(
-    settings: &Settings,
+    settings: &Config,
     args: &RegisterArgs,
     sites: Result<Vec<Guid>, RegistrationError>,
     changes: InitialChanges,
@@ -111,7 +111,7 @@ fn print_ldif_for(
 }
 
 fn ldif(
-    settings: &Settings,
+    settings: &Config,
     args: &RegisterArgs,
     sites: Result<Vec<Guid>, RegistrationError>,
     mut changes: InitialChanges,
@@ -179,7 +179,7 @@ const fn placement<'a>(args: &'a RegisterArgs, own: Guid, sites: &'a [Guid]) -> 
 }
 
 async fn register(
-    settings: &Settings,
+    settings: &Config,
     args: &RegisterArgs,
     context: &mut CommandContext<'_>,
 ) -> Result<Exit, RegistrationError> {

@@ -11,7 +11,7 @@ use super::registration::{
 use crate::commands::configuration::{ConfigArgs, load_using};
 use crate::commands::context::{CommandContext, Exit};
 use crate::commands::output::{print_json, write_escaped};
-use crate::config::{Secret, Settings};
+use crate::config::{Config, Secret};
 use crate::directory::registration::{Finding, report, signed_messages, signing};
 
 /// Arguments of `directory verify`.
@@ -42,7 +42,7 @@ pub async fn run(args: &VerifyArgs, context: &mut CommandContext<'_>) -> Exit {
 }
 
 async fn verify(
-    settings: &Settings,
+    settings: &Config,
     args: &VerifyArgs,
     context: &mut CommandContext<'_>,
 ) -> Result<Exit, RegistrationError> {

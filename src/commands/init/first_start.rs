@@ -13,7 +13,7 @@ use serde_json::json;
 use super::make;
 use crate::commands::output::CommandOutput;
 use crate::config::Config;
-use crate::config::files::{MAX_FILE_SIZE, read_any};
+use crate::config::reading::files::{MAX_FILE_SIZE, read_any};
 use crate::daemon::{DaemonError, STORE_FILE, require_finished_restore};
 use crate::identity::{IDENTITY_FILE, IdentityError, read_guid};
 

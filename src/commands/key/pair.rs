@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::json;
 
 use crate::commands::output::CommandOutput;
-use crate::config::public_file;
+use crate::config::reading::public_file;
 use crate::identity::{IdentityError, new_key_file};
 use crate::security::PublicKey;
 

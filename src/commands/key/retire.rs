@@ -14,7 +14,7 @@ use crate::commands::output::{CommandOutput, conclude};
 use crate::commands::status::ask_full_status;
 use crate::commands::store::StoreCommandError;
 use crate::commands::store::reading::read_store;
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::config::{Config, StatePaths};
 use crate::daemon::STORE_FILE;
 use crate::identity::{FormerKeySelector, Identity, IdentityError, LastCopy, RotationError};

@@ -20,9 +20,9 @@ use self::templates::Template;
 use super::config_file::{FILE_NAME, is_same_file};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
-use crate::config::connection_string::{self, is_connection_string};
-use crate::config::problem::Escaped;
-use crate::config::public_file;
+use crate::config::reading::connection_string::{self, is_connection_string};
+use crate::config::reading::problem::Escaped;
+use crate::config::reading::public_file;
 
 const MSMQ_PORT: u16 = 1801;
 

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::context::{CommandContext, Exit, report_failure};
 use super::files::write_new_private;
 use super::output::write_escaped;
-use crate::config::machines::{MachineLogin, PullSource};
+use crate::config::main_file::machines::{MachineLogin, PullSource};
 use crate::version::VERSION;
 
 /// The flags of a command that can write a report.

@@ -13,7 +13,7 @@ use crate::admin::socket::ask;
 use crate::bridge::OperationCounts;
 use crate::commands::context::CommandContext;
 use crate::commands::output::{CommandOutput, escaped_line};
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::telemetry::text::counted;
 
 pub(super) async fn run(job: &QueueJob, is_confirmed: bool, socket: &Path, context: &mut CommandContext<'_>) -> Done {

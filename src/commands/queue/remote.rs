@@ -10,8 +10,8 @@ use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::files::write_new_private;
 use crate::commands::output::CommandOutput;
 use crate::commands::pulling_route::{RemoteTarget, probe_of};
-use crate::config::problem::Escaped;
-use crate::config::{Secret, Settings};
+use crate::config::reading::problem::Escaped;
+use crate::config::{Config, Secret};
 
 pub(super) async fn run(args: &PeekArgs, context: &mut CommandContext<'_>) -> Exit {
     let path = &args.config.config;
@@ -27,7 +27,7 @@ pub(super) async fn run(args: &PeekArgs, context: &mut CommandContext<'_>) -> Ex
     }
 }
 
-async fn peek(args: &PeekArgs, config: &Settings, context: &mut CommandContext<'_>) -> Result<(), String> {
+async fn peek(args: &PeekArgs, config: &Config, context: &mut CommandContext<'_>) -> Result<(), String> {
     let target = RemoteTarget::find(config, &args.queue, args.other_queue.as_deref());
     let RemoteTarget { route, source } = target.map_err(|why| why.to_string())?;
     let first = probe_of(config).peek(&source, &RemoteTrace::default()).await;

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use crate::admin::queues::PeekedMessage;
 use crate::bridge::{BodyForm, PeekRow, QueueStatus, ReadableBody};
 use crate::commands::output::write_escaped;
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::telemetry::text::span;
 
 /// Formats the table of `queue list`.

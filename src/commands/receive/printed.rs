@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::commands::decode::inspection::{AMBIGUOUS, DecodeOptions, check_signature};
 use crate::commands::printed_body::PrintedBody;
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::security::Cipher;
 
 /// A received message prepared for output. The field names are those of `--json`.

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use msmq::net::Clock;
 use msmq::wire::{FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId, Sid};
-use msmq_bodies::TargetFormat;
+use msmq_bodies::{WriteFormat, WriteOptions};
 use serde_json::json;
 
 use self::client::{Mode, SendError, SendRequest, deliver, own_queue};
@@ -20,7 +20,7 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
 use super::{files, format_name};
 use crate::bridge::Credentials;
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::config::{ParseQuantityError, parse_time};
 use crate::security::{Cipher, PublicKey};
 use crate::telemetry::text::shell_quoted;
@@ -348,12 +348,12 @@ fn typed_body(args: &SendArgs) -> Result<(Bytes, u32), String> {
     let body = read_body(args)?;
     let target = match args.body_as {
         None | Some(BodyAs::AsIs) => return Ok((body, args.body_type)),
-        Some(BodyAs::ActivexString) => TargetFormat::ActiveXString,
-        Some(BodyAs::XmlString) => TargetFormat::XmlString,
-        Some(BodyAs::Xml) => TargetFormat::Xml,
+        Some(BodyAs::ActivexString) => WriteFormat::ActiveXString,
+        Some(BodyAs::XmlString) => WriteFormat::XmlString,
+        Some(BodyAs::Xml) => WriteFormat::Xml,
     };
-    let written =
-        msmq_bodies::write(&body, target).map_err(|why| format!("--body-as can't convert the body: {why}"))?;
+    let written = msmq_bodies::encode_body(&body, "text/plain", &WriteOptions::new(target))
+        .map_err(|why| format!("--body-as can't convert the body: {why}"))?;
     Ok((written.body.into(), written.body_type))
 }
 

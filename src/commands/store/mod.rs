@@ -119,5 +119,5 @@ fn locate(main: &Path, context: &CommandContext<'_>) -> Result<StatePaths, Store
 
 fn load(main: &Path, secrets: &[Secret<'_>], context: &CommandContext<'_>) -> Result<Config, StoreCommandError> {
     let settings = config::load_for(main, context.environment, secrets);
-    Ok(settings.map_err(StoreCommandError::Configuration)?.config)
+    settings.map_err(StoreCommandError::Configuration)
 }

@@ -10,7 +10,7 @@ use super::{StoreCommandError, StoreCommandResult, locate};
 use crate::commands::configuration::JsonArgs;
 use crate::commands::context::{CommandContext, Exit};
 use crate::commands::output::CommandOutput;
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::daemon::STORE_FILE;
 use crate::store::StoreError;
 use crate::store::recovery::{QueueReport, Report, StoreFile};

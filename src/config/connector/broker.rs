@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use connector_api::{BrokerConfig, ClientCertificate, TlsFiles};
 
-use crate::config::connection_string::is_connection_string;
-use crate::config::directory::{Password, PasswordSource};
-use crate::config::files::FileUse;
-use crate::config::login::MISPLACED_CONNECTION_STRING;
-use crate::config::raw::{Located, Section};
-use crate::config::uri_source::{AmqpUri, UriSource};
+use super::login::MISPLACED_CONNECTION_STRING;
+use super::uri_source::{AmqpUri, UriSource};
+use crate::config::main_file::directory::{Password, PasswordSource};
+use crate::config::reading::connection_string::is_connection_string;
+use crate::config::reading::files::FileUse;
+use crate::config::reading::raw::{Located, Section};
 
 /// The keys that say where the broker is. A connector has one of them.
 const URI_KEYS: [&str; 4] = ["uris", "uri_file", "connection_string", "connection_string_file"];

@@ -4,8 +4,8 @@ use std::fmt;
 
 use connector_api::BrokerUri;
 
-use crate::config::raw::Section;
-use crate::config::uri_source::UriSource;
+use super::uri_source::UriSource;
+use crate::config::reading::raw::Section;
 
 /// A broker that is reached over a network without encryption.
 #[derive(Clone, Debug, PartialEq, Eq)]

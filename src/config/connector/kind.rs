@@ -1,12 +1,11 @@
 //! What the rest of the configuration needs to know about a kind of broker.
 
-use super::{AnyConnector, ConnectorOptions, KINDS};
-use crate::config::problem::Quoted;
-use crate::config::raw::Section;
-use crate::config::target::TargetForm;
+use super::{ConnectorConfig, KINDS};
+use crate::config::reading::problem::Quoted;
+use crate::config::reading::raw::Section;
 
 /// Reads a connector's section. It gets the bridge's name, and notes the line of the first secret in the file.
-type ReadSection = fn(&Section<'_>, &str, &mut Option<u32>) -> (AnyConnector, Option<ConnectorOptions>);
+type ReadSection = fn(&Section<'_>, &str, &mut Option<u32>) -> ConnectorConfig;
 
 /// A value of `type`, and what follows from it.
 pub(crate) struct BrokerKind {
@@ -72,4 +71,13 @@ impl BrokerKind {
             entry.refuse(key, &Self::only_for(|kind| kind.has_key(key)));
         }
     }
+}
+
+/// How a route names its target. Each [kind of broker](BrokerKind) takes one of these forms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TargetForm {
+    /// `to.exchange` and `to.routing_key`, as in AMQP 0-9-1.
+    RoutingKey,
+    /// `to.address` and `to.group_id`, as in AMQP 1.0.
+    Address,
 }

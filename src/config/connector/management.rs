@@ -6,9 +6,9 @@ use connector_api::{BrokerConfig, TlsFiles};
 use connector_management::ApiUrl;
 
 use super::broker::{read_password_login, read_tls};
-use crate::config::directory::PasswordSource;
-use crate::config::raw::Section;
-use crate::config::uri_source::{AmqpUri, UriSource};
+use super::uri_source::{AmqpUri, UriSource};
+use crate::config::main_file::directory::PasswordSource;
+use crate::config::reading::raw::Section;
 
 /// Where and how the bridge reads a broker's bindings and policies.
 #[derive(Clone, Debug, PartialEq, Eq)]

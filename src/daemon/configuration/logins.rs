@@ -7,18 +7,18 @@ use jiff::Timestamp;
 use mqbridge_tls::{Advice, key_file};
 
 use crate::bridge::operator::review;
-use crate::config::entra::EntraConfig;
-use crate::config::files::{MAX_FILE_SIZE, read_bytes};
-use crate::config::machines::MachineLogin;
-use crate::config::{Problem, Problems, Secret, Settings, Severity};
+use crate::config::connector::entra::EntraConfig;
+use crate::config::main_file::machines::MachineLogin;
+use crate::config::reading::files::{MAX_FILE_SIZE, read_bytes};
+use crate::config::{Config, Problem, Problems, Secret, Severity};
 use crate::features::kerberos;
 
 /// Omits the sections that already have an error in `known`, because their files may be missing, or may be pipes.
-pub(super) fn inspect(config: &Settings, secrets: &[Secret<'_>], known: &Problems) -> Problems {
+pub(super) fn inspect(config: &Config, secrets: &[Secret<'_>], known: &Problems) -> Problems {
     let has_error =
         |section: &str| known.errors().any(|it| it.key.as_ref().is_some_and(|key| key.starts_with(section)));
     let mut found = Vec::new();
-    let machines = config.options.pulling_routes().map(|(_, source)| (&source.machine.name, &source.machine.login));
+    let machines = config.pulling_routes().map(|(_, source)| (&source.machine.name, &source.machine.login));
     for (name, login) in machines.filter(|_| secrets.contains(&Secret::Machines)).collect::<BTreeMap<_, _>>() {
         let key = format!("machines.{name}.keytab");
         if let MachineLogin::Kerberos { account, keytab } = login
@@ -28,14 +28,14 @@ pub(super) fn inspect(config: &Settings, secrets: &[Secret<'_>], known: &Problem
             found.push(problem(config, key, error.to_string()));
         }
     }
-    for (name, connector) in config.all_connectors() {
+    for (name, connector) in &config.connectors {
         let own = format!("connectors.{name}.");
         if !secrets.contains(&Secret::Brokers) || has_error(&own) {
             continue;
         }
-        let (broker, management) = (connector.broker(), config.options.management.get(&name));
+        let (broker, management) = (&connector.broker, connector.management.as_ref());
         let is_tls = broker.uris.brokers().is_ok_and(|uris| uris.iter().any(BrokerUri::is_tls));
-        let entra = match config.options.connector(&name).entra {
+        let entra = match connector.amqp10().and_then(|it| it.entra.clone()) {
             Some(EntraConfig::ClientSecret { application, .. } | EntraConfig::WorkloadIdentity { application, .. }) => {
                 Some(TlsFiles { ca_file: application.ca_file, client: None })
             }
@@ -57,7 +57,7 @@ pub(super) fn inspect(config: &Settings, secrets: &[Secret<'_>], known: &Problem
 }
 
 /// Locates the error at the key below `section` that names its file.
-fn tls_problem(config: &Settings, section: &str, part: &str, files: &TlsFiles) -> Option<Problem> {
+fn tls_problem(config: &Config, section: &str, part: &str, files: &TlsFiles) -> Option<Problem> {
     let error = mqbridge_tls::client_config(files.ca_file.as_deref(), files.identity()).err()?;
     let Advice { cause, remedy, .. } = Advice::of_files(&error, part);
     let problem = problem(config, format!("{section}{part}"), format!("{cause}; {remedy}"));
@@ -73,7 +73,7 @@ fn tls_problem(config: &Settings, section: &str, part: &str, files: &TlsFiles) -
 }
 
 /// Only a warning, because a broker may not ask for the certificate, and the other connectors must still start.
-fn expired_certificate(config: &Settings, section: &str, part: &str, files: &TlsFiles) -> Option<Problem> {
+fn expired_certificate(config: &Config, section: &str, part: &str, files: &TlsFiles) -> Option<Problem> {
     let (path, _) = files.identity()?;
     let chain = key_file::certificates(path, &read_bytes(path, MAX_FILE_SIZE).ok()?).ok()?;
     let end = chain.iter().filter_map(|der| key_file::expiry(der)).min()?;
@@ -83,7 +83,7 @@ fn expired_certificate(config: &Settings, section: &str, part: &str, files: &Tls
     Some(Problem { severity: Severity::Warning, ..problem(config, format!("{section}{part}.cert_file"), text) })
 }
 
-fn problem(config: &Settings, key: String, text: String) -> Problem {
+fn problem(config: &Config, key: String, text: String) -> Problem {
     let file = config.source_files.first().cloned().unwrap_or_default();
     Problem { severity: Severity::Error, file, line: None, key: Some(key), text }
 }

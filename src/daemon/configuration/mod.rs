@@ -5,7 +5,7 @@ pub(crate) mod references;
 
 use std::path::Path;
 
-use crate::config::{Config, DirectoryConfig, LdapConfig, Problem, Problems, Secret, Settings, Severity, load_for};
+use crate::config::{Config, DirectoryConfig, LdapConfig, Problem, Problems, Secret, Severity, load_for};
 use crate::directory::file::{self, Snapshot};
 use crate::directory::ldap;
 use crate::directory::registration::{has_too_long_a_name, too_long_a_name};
@@ -14,7 +14,7 @@ use crate::directory::registration::{has_too_long_a_name, too_long_a_name};
 pub(crate) fn read(
     path: &Path,
     environment: &dyn Fn(&str) -> Option<String>,
-) -> (Option<Settings>, Option<Snapshot>, Problems) {
+) -> (Option<Config>, Option<Snapshot>, Problems) {
     read_for(path, environment, Secret::ALL)
 }
 
@@ -23,7 +23,7 @@ pub(crate) fn read_for(
     path: &Path,
     environment: &dyn Fn(&str) -> Option<String>,
     secrets: &[Secret<'_>],
-) -> (Option<Settings>, Option<Snapshot>, Problems) {
+) -> (Option<Config>, Option<Snapshot>, Problems) {
     let mut config = match load_for(path, environment, secrets) {
         Ok(settings) => settings,
         Err(problems) => return (None, None, problems),
@@ -48,7 +48,7 @@ pub(crate) fn read_for(
         Err(problems) => (None, problems),
     };
     // A running bridge logs these together with the configuration's warnings.
-    config.config.warnings.extend(of_directory.warnings().cloned());
+    config.warnings.extend(of_directory.warnings().cloned());
     (Some(config), snapshot, problems.and(of_directory))
 }
 

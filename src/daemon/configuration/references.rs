@@ -7,11 +7,11 @@ use std::path::PathBuf;
 
 use msmq::wire::{FormatName, Sid};
 
-use crate::config::files::{MAX_FILE_SIZE, read_bytes};
-use crate::config::problem::{Quoted, suggestion};
+use crate::config::reading::files::{MAX_FILE_SIZE, read_bytes};
+use crate::config::reading::problem::{Quoted, suggestion};
 use crate::config::{
     Config, Destination, ForeignComputer, Problem, Protection, Reseal, ResealForm, ReturnRoute, Route, Senders,
-    Settings, Severity,
+    Severity,
 };
 use crate::directory::file::{NameMatch, Snapshot, UserIndex, material};
 use crate::directory::{Machine, PathName, remedy_for_unknown_destination};
@@ -19,12 +19,12 @@ use crate::security::{Cipher, PublicKey};
 
 /// Returns a warning for each reference that the directory lacks. These are not errors, because the directory may
 /// change while the bridge runs.
-pub(super) fn inspect(config: &Settings, snapshot: &Snapshot) -> Vec<Problem> {
+pub(super) fn inspect(config: &Config, snapshot: &Snapshot) -> Vec<Problem> {
     let references =
         ReferenceChecker { config, snapshot, users: UserIndex::new(snapshot.users().iter().map(AsRef::as_ref)) };
     let of_routes = config.routes.iter().flat_map(|route| references.of_route(route));
     let of_return_routes = config.return_routes.iter().filter_map(|route| references.of_return_route(route));
-    let of_computers = config.options.foreign.iter().filter_map(|computer| {
+    let of_computers = config.foreign.iter().filter_map(|computer| {
         of_foreign_computer(config, computer, snapshot.machine_by_name(&computer.name).map(AsRef::as_ref))
     });
     of_routes.chain(of_return_routes).chain(of_computers).collect()
@@ -69,7 +69,7 @@ pub(crate) fn of_foreign_computer(
 }
 
 /// Returns one line for each route whose queue has an access list in the directory, listing the permitted senders.
-pub(crate) fn senders(config: &Settings, snapshot: &Snapshot) -> String {
+pub(crate) fn senders(config: &Config, snapshot: &Snapshot) -> String {
     let mut text = String::new();
     for route in config.routes.iter().filter(|route| route.from.in_directory) {
         let path = path_of(config, route);
@@ -84,13 +84,13 @@ pub(crate) fn senders(config: &Settings, snapshot: &Snapshot) -> String {
     text
 }
 
-fn path_of(config: &Settings, route: &Route) -> PathName {
-    let machine = config.options.machine_of(&route.name, &config.queue_manager.name).to_owned();
+fn path_of(config: &Config, route: &Route) -> PathName {
+    let machine = route.addressed_machine(&config.queue_manager.name).to_owned();
     PathName { machine, queue: route.from.queue.clone() }
 }
 
 struct ReferenceChecker<'a> {
-    config: &'a Settings,
+    config: &'a Config,
     snapshot: &'a Snapshot,
     users: UserIndex<'a>,
 }

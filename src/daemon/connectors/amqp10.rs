@@ -6,18 +6,18 @@ use connector_amqp10::{Amqp10Connector, BrokerKind, Login, Settings, TokenSource
 use connector_api::Connector;
 
 use super::{MakeConnectorError, brokers, read_password};
-use crate::config::connector::amqp10::options::ConnectorOptions;
-use crate::config::entra::EntraConfig;
-use crate::config::{Amqp10Config, AmqpUri};
+use crate::config::connector::Amqp10Config;
+use crate::config::connector::entra::EntraConfig;
+use crate::config::{AmqpUri, ConnectorConfig};
 
 pub(super) fn make(
     name: &str,
-    Amqp10Config { broker, login }: Amqp10Config,
+    ConnectorConfig { broker, login, .. }: &ConnectorConfig,
+    configured: &Amqp10Config,
     uris: &[AmqpUri],
-    configured: ConnectorOptions,
 ) -> Result<Arc<dyn Connector>, MakeConnectorError> {
     let login = match login {
-        Some((user, password)) => Some(Login { user, password: read_password(&password)? }),
+        Some((user, password)) => Some(Login { user: user.clone(), password: read_password(password)? }),
         None => None,
     };
     let broker = broker.with_uris(|_| Ok::<_, MakeConnectorError>(brokers(uris)))?;
@@ -29,8 +29,8 @@ pub(super) fn make(
     options.dialect = named.or(is_service_bus.then_some(BrokerKind::ServiceBus));
     options.jms_property_names = configured.jms_property_names;
     options.jms_text_messages = configured.jms_text_messages;
-    options.backout_queue = configured.backout_queue;
-    if let Some(config) = configured.entra {
+    options.backout_queue.clone_from(&configured.backout_queue);
+    if let Some(config) = configured.entra.clone() {
         options.tokens = Some(tokens(name, config, clock)?);
     }
     Ok(Arc::new(Amqp10Connector::with_options(Settings { name: name.to_owned(), broker, login, clock }, options)?))
@@ -49,7 +49,7 @@ fn tokens(_: &str, _: EntraConfig, _: fn() -> i64) -> Result<Arc<dyn TokenSource
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::connector::amqp10::options::DIALECTS;
+    use crate::config::connector::amqp10::DIALECTS;
 
     #[test]
     fn the_configuration_offers_the_dialects_of_the_connector() {

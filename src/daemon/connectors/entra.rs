@@ -6,7 +6,7 @@ use connector_api::Secret;
 use connector_entra::{Application, EntraTokens, Method, Proxy, SecretSource, Settings, SettingsError};
 
 use crate::config::Password;
-use crate::config::entra::{self, EntraConfig};
+use crate::config::connector::entra::{self, EntraConfig};
 
 /// Opens no connection. Reads the secret once, so that an unusable file stops the start.
 pub(super) fn tokens(name: &str, config: EntraConfig, clock: fn() -> i64) -> Result<EntraTokens, EntraError> {

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use sha2::{Digest, Sha256};
 
 use super::BridgeUser;
-use crate::config::{Problem, Severity, public_file};
+use crate::config::reading::public_file;
+use crate::config::{Problem, Severity};
 use crate::security::Hex;
 
 /// The copies of one edit. Dropping it removes them, unless they are [kept](Self::keep).

@@ -16,7 +16,8 @@ use toml_edit::{Array, ArrayOfTables, DocumentMut, InlineTable, Item, Table, Tab
 use super::super::digest;
 use super::copies::Copies;
 use super::{BridgeUser, Snapshot, material, reading};
-use crate::config::{Problems, file_error};
+use crate::config::Problems;
+use crate::config::reading::file_error;
 use crate::security::Provider;
 
 /// A signing certificate to register for a user or machine.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use mqbridge_tls::{TlsError, key_file};
 
-use crate::config::file_error::{FileError, PathError};
+use crate::config::reading::file_error::{FileError, PathError};
 use crate::security::{Certificate, CertificateError, KeyFileError, PublicKey};
 
 /// Why a certificate or public key file is unusable.

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use msmq::wire::Sid;
 
 use super::super::User;
-use crate::config::problem::suggestion;
+use crate::config::reading::problem::suggestion;
 use crate::security::Trustee;
 
 /// What a name in a sender list refers to.

@@ -14,13 +14,12 @@ use super::super::{Machine, MachineAddress, PathName, PublicKeys, Queue, User, d
 use super::material::MaterialError;
 use super::names::{NameMatch, UserIndex};
 use super::{Snapshot, material};
-use crate::config::file_error::{FileError, PathError};
-use crate::config::problem::{Quoted, breaks_lines, with_backslash};
-use crate::config::queue_name::{check_spelling, parse_with_hint};
-use crate::config::raw::{Context, Document, Located, Section};
-use crate::config::{
-    Config, FileUse, Problem, Problems, Severity, USUAL_DIRECTORY as USUAL_NAME, files, warn_of_modes,
-};
+use crate::config::names::queue_name::{check_spelling, parse_with_hint};
+use crate::config::reading::file_error::{FileError, PathError};
+use crate::config::reading::problem::{Quoted, breaks_lines, with_backslash};
+use crate::config::reading::raw::{Context, Document, Located, Section};
+use crate::config::reading::{files, route_files};
+use crate::config::{Config, FileUse, Problem, Problems, Severity, USUAL_DIRECTORY as USUAL_NAME, warn_of_modes};
 use crate::security::{Access, AccessEntry, AccessList, Provider, PublicKey, Trustee};
 
 /// Size limit for the directory file. A user takes about 150 bytes.
@@ -50,7 +49,7 @@ pub fn read_for(
     let is_absent = || fs::symlink_metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound);
     // Only the default file may be absent, not an explicitly configured one or the target of a symbolic link.
     let is_usual = config.source_files.first().is_some_and(|main| main.with_file_name(USUAL_NAME) == path);
-    if !is_usual || !is_absent() || config.needs_directory().is_some() || files::misnamed(path).is_some() {
+    if !is_usual || !is_absent() || config.needs_directory().is_some() || route_files::misnamed(path).is_some() {
         return read(path, environment);
     }
     let text = "does not exist: the bridge knows no users, no machines and no access lists; create it with mqbridge \
@@ -94,7 +93,7 @@ fn read_from(
         Ok(text) => read_text(&Document::new(path, text, &context)),
         Err(why) => {
             // Add a hint only if the file is absent, not if it is unreadable.
-            let hint = match (path.try_exists(), files::misnamed(path)) {
+            let hint = match (path.try_exists(), route_files::misnamed(path)) {
                 (Ok(false), Some(other)) => format!("; there is {}: rename it", other.display()),
                 (Ok(false), None) => "; create an empty file, or run: mqbridge directory add-machine".to_owned(),
                 (Ok(true) | Err(_), _) => String::new(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use msmq::wire::{Guid, Sid};
 
 use super::super::{CertificateDigest, Machine, PathName, Queue, User, digest};
-use crate::config::queue_name::folded;
+use crate::config::names::queue_name::folded;
 
 /// Immutable, indexed contents of a directory file.
 #[derive(Clone, Debug, Default)]

@@ -24,8 +24,8 @@ use tokio::time::timeout;
 use super::dn;
 use super::entry::{Entry, referenced_dn};
 use super::guard::{ResponseValidator, check_elements};
-use crate::config::files::read_bytes;
-use crate::config::problem::Escaped;
+use crate::config::reading::files::read_bytes;
+use crate::config::reading::problem::Escaped;
 use crate::config::{LdapConfig, LdapSecurity, LdapUri, Password};
 
 /// An authenticated connection to one LDAP server. Supports concurrent requests.

@@ -10,7 +10,7 @@ use super::super::{Answer, Host, Machine, MachineAddress, PublicKeys, Unavailabl
 use super::connection::{Scope, Search};
 use super::searching::Wanted;
 use super::{Entry, LdapDirectory, dn, filter, only, users};
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::directory::registration::{MAX_COMPUTER_NAME, computer_name};
 
 /// Object class of a queue manager, which is a child of its computer object (MS-MQDSSM 2.2.1).

@@ -50,7 +50,7 @@ use super::{
     AccountState, Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User,
     UserDetail, UserQuery,
 };
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::config::{LdapConfig, LdapUri};
 
 /// A directory backed by Active Directory. Cheap to clone. Connects on the first lookup.

@@ -10,8 +10,8 @@ use super::connection::{Scope, Search, SearchControl};
 use super::machines::guid_of;
 use super::searching::Wanted;
 use super::{Entry, InvalidAttribute, LdapDirectory, dn, filter, only};
-use crate::config::problem::Escaped;
-use crate::config::queue_name::folded;
+use crate::config::names::queue_name::folded;
+use crate::config::reading::problem::Escaped;
 use crate::directory::registration::queue_names;
 use crate::security::AccessList;
 

@@ -10,7 +10,7 @@ use super::groups::TOKEN_GROUPS;
 use super::searching::Wanted;
 use super::survey::SIGNERS;
 use super::{Entry, LdapDirectory, dn, filter};
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::security::{Access, AccessList, Trustee};
 
 /// The names of the property sets (MS-ADTS 3.1.1.2.3.3) in the administration tools.

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 use super::super::{Reachability, Unavailable};
 use super::connection::{Connection, LdapFailure, LdapFailureKind, Search, SearchResults, Transport, of_controller};
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::config::{LdapConfig, LdapUri, Password};
 
 /// Failover among a directory's servers: keeps one connection, opened on demand to the first server that responds.

@@ -6,7 +6,7 @@ use super::forest::Domain;
 use super::searching::Wanted;
 use super::{LdapDirectory, filter, logon};
 use crate::config::LdapUri;
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 use crate::directory::registration::how_to_enable;
 
 pub(super) const SIGNERS: &str = "(&(objectClass=user)(mSMQSignCertificates=*))";

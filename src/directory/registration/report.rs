@@ -9,8 +9,8 @@ use super::{
     Attribute, DISABLED, ExistingObjects, MAX_COMPUTER_NAME, Object, REQUIRED_OF_COMPUTER, RegisteredQueue,
     Registration, UnloadedKey, has_too_long_a_name,
 };
-use crate::config::own_names::OwnNames;
-use crate::config::{Settings, SignAs};
+use crate::config::names::own_names::OwnNames;
+use crate::config::{Config, ReturnRoute, SignAs};
 use crate::directory::PublicKeys;
 use crate::directory::published::{access_list, read_public_keys, read_sign_certificates};
 use crate::security::{Provider, PublicKey};
@@ -143,13 +143,13 @@ pub fn signing(wanted: &Registration, signers: Result<usize, String>) -> Finding
 }
 
 /// Reports for each route that signs whether Windows accepts the sender that it names (MS-MQQB 3.1.5.8.3).
-pub(crate) fn signed_messages(settings: &Settings, found: &ExistingObjects) -> Vec<Finding> {
+pub(crate) fn signed_messages(config: &Config, found: &ExistingObjects) -> Vec<Finding> {
     let Some(computer) = &found.computer else { return Vec::new() };
-    let account = super::computer_account(&settings.queue_manager.name);
+    let account = super::computer_account(&config.queue_manager.name);
     let is_disabled = text(computer.values("userAccountControl")).parse().is_ok_and(|flags: u32| flags & DISABLED != 0);
     let enable = how_to_enable(&account, computer.values("pwdLastSet") == ["0"]);
-    let finding = |route: &str| {
-        let (answer, next) = match settings.options.return_route(route).signing.sign_as {
+    let finding = |ReturnRoute { name: route, signing, .. }: &ReturnRoute| {
+        let (answer, next) = match signing.sign_as {
             SignAs::QueueManager => ("only other bridges do, because of its security.sign_as".to_owned(), None),
             SignAs::Anonymous => ("yes, in queues that admit anonymous senders".to_owned(), None),
             // The access check needs a token for the account.
@@ -158,7 +158,7 @@ pub(crate) fn signed_messages(settings: &Settings, found: &ExistingObjects) -> V
         };
         Finding { is_good: next.is_none(), text: format!("accept the sender of route {route}: {answer}"), next }
     };
-    settings.return_routes.iter().filter(|route| route.signs()).map(|route| finding(&route.name)).collect()
+    config.return_routes.iter().filter(|route| route.signs()).map(|route| finding(route)).collect()
 }
 
 /// Advises a new password only for an account that has none, because it takes a joined machine out of its domain.

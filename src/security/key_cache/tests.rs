@@ -15,7 +15,7 @@ const MEMORY: u64 = 1 << 20;
 const HOUR: u64 = 3_600_000;
 
 fn cache(memory: u64) -> KeyCache {
-    let KeyCacheConfig { machines, keys_per_machine, lifetime } = KeyCacheConfig::default();
+    let KeyCacheConfig { machines, keys_per_machine, lifetime, .. } = KeyCacheConfig::default();
     KeyCache::with_memory(CacheLimits { machines, keys_per_machine, lifetime }, memory)
 }
 

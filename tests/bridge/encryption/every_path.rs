@@ -278,8 +278,8 @@ async fn start(setup: &Setup) -> ControlledBridge {
 
 async fn reload(setup: &Setup, bridge: &ControlledBridge, name: &str, route: &str) {
     setup.write(&format!("routes/{name}.toml"), route);
-    let (config, options) = bridge::settings(setup.path());
+    let config = bridge::config(setup.path());
     let reloader = bridge.running.bridge.refit();
     let input = ReloadInput { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
-    reloader.carry_out(reloader.plan_with(input, &options).await.unwrap()).await.unwrap();
+    reloader.carry_out(reloader.plan(input).await.unwrap()).await.unwrap();
 }

@@ -25,7 +25,7 @@ use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::wait::{TIMEOUT, pass, until};
 
 use crate::controlled::NullLogSink;
-use crate::harness::bridge::{send_as, settings};
+use crate::harness::bridge::send_as;
 use crate::harness::metrics::HttpEndpoint;
 use crate::harness::setup::{RunningBridge, Setup, incoming, inward, route};
 use crate::harness::terminal::words;
@@ -46,7 +46,7 @@ struct MonitoredBridge {
 impl MonitoredBridge {
     async fn start(setup: Setup) -> Self {
         let bridge = setup.start().await;
-        let (view, config) = (bridge.bridge.view(), settings(setup.path()).0);
+        let (view, config) = (bridge.bridge.view(), crate::harness::bridge::config(setup.path()));
         std::fs::create_dir_all(&config.queue_manager.state_dir).unwrap();
         let (_, log) = log::layer(&config.log, &[], NullLogSink, Timestamp::now);
         let desk = ControlHandler::new(Arc::clone(&view), tokio::sync::mpsc::channel(1).0, log);
@@ -138,7 +138,7 @@ async fn a_healthy_session_without_order_acknowledgments_is_a_stall() {
     assert!(problem["remedy"].as_str().unwrap().contains("can reach this bridge"), "{problem}");
     assert!(observed.stalled_seconds(DESTINATION).await >= 360.0);
     // Older versions of the command must still parse the response.
-    let report = ask_status(&settings(observed.setup.path()).0.admin.socket).await.unwrap();
+    let report = ask_status(&crate::harness::bridge::config(observed.setup.path()).admin.socket).await.unwrap();
     assert!(report.ready && report.outgoing[0].queue_messages == 3);
 
     // A new session makes the bridge resend everything immediately.

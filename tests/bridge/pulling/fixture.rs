@@ -8,7 +8,6 @@ use mqbridge::bridge::{Readiness, ReloadInput};
 use test_support::remote_read::RemoteReadServer;
 use test_support::wait::{eventually, until};
 
-use crate::harness::bridge::settings;
 use crate::harness::orders_route::{ORDERS, arrived, message, route};
 use crate::harness::setup::{RunningBridge, Setup};
 
@@ -83,7 +82,7 @@ pub(super) async fn ready(running: &RunningBridge) {
 }
 
 pub(super) async fn reload(setup: &Setup, running: &RunningBridge) {
-    let ((config, options), reloader) = (settings(setup.path()), running.bridge.refit());
+    let (config, reloader) = (crate::harness::bridge::config(setup.path()), running.bridge.refit());
     let input = ReloadInput { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
-    reloader.carry_out(reloader.plan_with(input, &options).await.unwrap()).await.unwrap();
+    reloader.carry_out(reloader.plan(input).await.unwrap()).await.unwrap();
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use connector_api::Value;
 use mqbridge::bridge::{
-    Example, ExampleDelivery, ExampleOutcome, ExplainedProperty, Explainer, FIRST_PRIVATE_ID, NameExplanation, Verdict,
+    Example, ExampleDelivery, ExampleEncryption, ExampleOutcome, ExplainedProperty, Explainer, FIRST_PRIVATE_ID,
+    NameExplanation, Verdict,
 };
 use mqbridge::directory::file::FileDirectory;
 use mqbridge::store::queues_in;
@@ -49,7 +50,8 @@ fn setup() -> Setup {
 async fn explainer(setup: &Setup, numbers: &BTreeMap<String, u32>) -> Explainer {
     let config = mqbridge::config::load(&setup.path().join("mqbridge.toml"), |_| None).unwrap();
     let directory = FileDirectory::open(&setup.path().join("directory.toml"), &|_| None).unwrap().0;
-    Explainer::new(config, setup.guid, numbers, Some(Arc::new(directory)), Clock::start()).await.unwrap()
+    let stored = serde_json::from_value(serde_json::json!({ "numbers": numbers, "records": {} })).unwrap();
+    Explainer::new(config, setup.guid, &stored, Some(Arc::new(directory)), Clock::start()).await.unwrap()
 }
 
 /// Builds the real message for an example, with acknowledgments requested to `machine`.
@@ -208,7 +210,7 @@ async fn the_explanation_matches_the_outcome_of_a_real_message() {
     let mut outcomes = BTreeMap::new();
     for ((text, example), id) in table.iter().zip(&ids) {
         let name: FormatName = text.parse().unwrap();
-        let element = explainer.explain(&name, example).await.unwrap();
+        let element = explainer.explain(&name, example, ExampleEncryption::Never).await.unwrap();
         let class = first_told(id).unwrap();
         let what = format!("{text} {example:?}: {element:?}");
         *outcomes.entry(class.to_string()).or_insert(0) += 1;
@@ -269,7 +271,9 @@ async fn remote_queues_are_explained_with_their_route_and_address() {
     machine.address = "10.1.2.9:1801".parse().unwrap();
     setup.know(&[&machine]);
     let explainer = explainer(&setup, &BTreeMap::new()).await;
-    let explain = async |name: &str| explainer.explain(&name.parse().unwrap(), &Example::default()).await.unwrap();
+    let explain = async |name: &str| {
+        explainer.explain(&name.parse().unwrap(), &Example::default(), ExampleEncryption::Never).await.unwrap()
+    };
     for name in [r"DIRECT=OS:WIN01\PRIVATE$\Replies", &format!(r"DIRECT=TCP:{}\private$\replies", machine.address.ip())]
     {
         let element = explain(name).await;
@@ -304,7 +308,7 @@ async fn undeliverable_messages_go_where_the_explanation_predicts() {
     setup.know(&[]);
     let explainer = explainer(&setup, &BTreeMap::new()).await;
     let name = r"DIRECT=OS:bridge01\private$\orders".parse().unwrap();
-    let element = explainer.explain(&name, &Example::default()).await.unwrap();
+    let element = explainer.explain(&name, &Example::default(), ExampleEncryption::Never).await.unwrap();
     let said = |of: &str| &element.failures.iter().find(|line| line.what.contains(of)).unwrap().is;
     assert!(said("on_failure.refused").contains(r"moved to private$\orders;failed"), "{:?}", element.failures);
     assert!(said("on_failure.unroutable").contains("the route retries"), "{:?}", element.failures);

@@ -60,7 +60,7 @@ impl ReloadRig {
     }
 
     fn read(&self) -> ActiveConfig {
-        let (config, _) = bridge::settings(self.path());
+        let config = bridge::config(self.path());
         let contents = FileFingerprints::read(&config);
         ActiveConfig { config, contents }
     }
@@ -97,12 +97,12 @@ impl RunningBridge {
     /// Reloads the configuration the way the daemon does.
     pub(crate) async fn reload(&mut self, setup: &ReloadRig) -> Result<ReloadChanges, Vec<Problem>> {
         let next = setup.read();
-        let others = self.in_force.other_connectors(&next);
-        let connectors: BTreeMap<_, _> = others.into_iter().map(|name| setup.connector(name)).collect();
+        let others = next.config.connectors.keys().filter(|name| self.in_force.must_reconnect(&next, name));
+        let connectors: BTreeMap<_, _> = others.map(|name| setup.connector(name)).collect();
         let routes: BTreeSet<_> = self.in_force.other_routes(&next).into_iter().map(str::to_owned).collect();
         let refit = self.bridge.refit();
         let renewal = ReloadInput { config: &next.config, connectors, routes, directory: None };
-        let plan = refit.plan_with(renewal, &bridge::settings(setup.path()).1).await?;
+        let plan = refit.plan(renewal).await?;
         let changes = refit.carry_out(plan).await.unwrap();
         self.in_force.take_over(next);
         Ok(changes)

@@ -18,7 +18,7 @@ use test_support::thread_log;
 
 use super::acknowledgments::send_as;
 use super::{TIMEOUT, pass, until};
-use crate::harness::bridge::{OPTIONS, arrived, message, settings};
+use crate::harness::bridge::{OPTIONS, arrived, message};
 use crate::harness::metrics::HttpEndpoint;
 use crate::harness::setup::{RunningBridge, Setup, incoming, inward, route};
 use crate::harness::transactional_receiver::depth;
@@ -83,7 +83,7 @@ impl Site {
     }
 
     async fn problems(&self) -> Vec<Value> {
-        let hosts = Hosts::new(settings(self.setup.path()).0.queue_manager, Vec::new());
+        let hosts = Hosts::new(crate::harness::bridge::config(self.setup.path()).queue_manager, Vec::new());
         let options = PageOptions { disclosure: Disclosure::Nothing, hosts };
         let page = Page::new(self.bridge.bridge.view(), Clock::start(), options);
         let (_, status) = HttpEndpoint::with_page(&self.bridge, Some(Arc::new(page))).await.ask("/status.json").await;

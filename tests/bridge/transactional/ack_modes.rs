@@ -66,12 +66,11 @@ impl AckModeFixture {
     async fn reload(&self, route: Option<String>) {
         let file = self.setup.path().join("routes/orders.toml");
         std::fs::write(file, route.unwrap_or_else(|| inward("other", "other", ""))).unwrap();
-        let (config, options) =
-            mqbridge::config::Settings::load(&self.setup.path().join("mqbridge.toml"), |_| None).unwrap().split();
+        let config = mqbridge::config::load(&self.setup.path().join("mqbridge.toml"), |_| None).unwrap();
         let renewal =
             ReloadInput { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
         let refit = self.running.bridge.refit();
-        refit.carry_out(refit.plan_with(renewal, &options).await.unwrap()).await.unwrap();
+        refit.carry_out(refit.plan(renewal).await.unwrap()).await.unwrap();
     }
 }
 

@@ -15,10 +15,10 @@ async fn rename(setup: &Setup, bridge: &RunningBridge, accept_as: &str) {
     let path = setup.path().join("mqbridge.toml");
     let text = std::fs::read_to_string(&path).unwrap();
     std::fs::write(&path, text.replace("accept_as = []", accept_as)).unwrap();
-    let (config, options) = mqbridge::config::Settings::load(&path, |_| None).unwrap().split();
+    let config = mqbridge::config::load(&path, |_| None).unwrap();
     let renewal = ReloadInput { config: &config, connectors: BTreeMap::new(), routes: [].into(), directory: None };
     let refit = bridge.bridge.refit();
-    let plan = refit.plan_with(renewal, &options).await.unwrap();
+    let plan = refit.plan(renewal).await.unwrap();
     refit.carry_out(plan).await.unwrap();
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::Path;
 
-use mqbridge::config::{Config, Settings};
+use mqbridge::config::Config;
 use mqbridge::directory;
 use toml::{Table, Value};
 
@@ -140,10 +140,11 @@ fn load(folder: &Path, files: &Table) -> Result<impl PartialEq + Debug + use<>, 
         fs::write(folder.join(file), text).unwrap();
     }
     let environment = |name: &str| name.ends_with("_PASSWORD").then(|| "secret".to_owned());
-    let settings = Settings::load(&folder.join("mqbridge.toml"), environment).map_err(|why| why.to_string())?;
-    let (config, options) = settings.split();
+    let mut config =
+        mqbridge::config::load(&folder.join("mqbridge.toml"), environment).map_err(|why| why.to_string())?;
     let (entries, _) =
         directory::file::read(&folder.join("directory.toml"), &environment).map_err(|why| why.to_string())?;
     let entries = (entries.users().to_vec(), entries.machines().to_vec(), entries.queues().to_vec());
-    Ok((Config { warnings: Vec::new(), named_files: Vec::new(), ..config }, options, entries))
+    (config.warnings, config.named_files) = Default::default();
+    Ok((config, entries))
 }

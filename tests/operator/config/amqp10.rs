@@ -1,6 +1,6 @@
 //! The keys of AMQP 1.0 connectors.
 
-use mqbridge::config::Settings;
+use mqbridge::config::Config;
 
 use super::{ConfigFiles, MAIN, ROUTE};
 
@@ -12,9 +12,10 @@ pub(super) fn with_connector(keys: &str) -> ConfigFiles {
 }
 
 impl ConfigFiles {
-    pub(super) fn settings(&self) -> Result<Settings, String> {
+    pub(super) fn settings(&self) -> Result<Config, String> {
         let environment = |name: &str| self.environment.get(name).map(|value| (*value).to_owned());
-        Settings::load(&self.dir.path().join("mqbridge.toml"), environment).map_err(|problems| problems.to_string())
+        mqbridge::config::load(&self.dir.path().join("mqbridge.toml"), environment)
+            .map_err(|problems| problems.to_string())
     }
 
     /// Returns the problems, including those of the files that are referred to, and the summary if there is one.

@@ -49,7 +49,7 @@ fn a_connection_string_gives_the_same_login_however_it_is_stored() {
         files.assert_says("connector bus: AMQP 1.0 at");
         let config = files.load().unwrap();
         assert_eq!(config.inspect().iter().count(), 0);
-        let uri = config.all_connectors()["bus"].broker().uris.brokers().unwrap().remove(0);
+        let uri = config.connectors["bus"].broker.uris.brokers().unwrap().remove(0);
         assert_eq!(uri.to_string(), "amqps://bus.example:5671/%2f");
         assert_eq!((uri.user(), uri.password().unwrap().expose()), (Some("bridge"), "s3cret+/="));
     }

@@ -1,7 +1,5 @@
 //! `to.body` and `to.body_policy`.
 
-use mqbridge::config::Summary;
-
 use super::{ConfigFiles, MAIN, ROUTE};
 
 const BACK: &str = "[from]\nconnector = \"rabbit\"\nqueue = \"q\"\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\q'\n";
@@ -28,7 +26,7 @@ fn the_summary_shows_body_conversions() {
     for (route, keys, expected) in
         [(ROUTE, "body = 'json'", "bodies become JSON"), (BACK, "body = 'xml'", "JSON becomes XML")]
     {
-        let summary = Summary(&files(route, keys).with_nothing_wrong()).to_string();
+        let summary = files(route, keys).with_nothing_wrong().summary().to_string();
         assert!(summary.contains(expected), "{summary}");
     }
 }

@@ -1,6 +1,4 @@
-//! Keys that `Settings` carries beside `Config`.
-
-use mqbridge::config::Settings;
+//! Keys of the routes, their defaults, and what the summary says of them.
 
 use super::{ConfigFiles, MAIN, ROUTE};
 
@@ -18,7 +16,7 @@ fn from_msmq(from: &str, rest: &str) -> String {
 /// Returns the configuration summary, or the problems if `route` is invalid.
 fn checked(route: &str) -> String {
     let files = ConfigFiles::new(MAIN).with("routes/r.toml", route);
-    let loaded = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None);
+    let loaded = mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None);
     loaded.map_or_else(|problems| problems.to_string(), |settings| settings.summary().to_string())
 }
 
@@ -27,7 +25,9 @@ fn refused_messages_may_take_at_most_half_of_the_store() {
     let problems = |size: &str| {
         let main = format!("{MAIN}[store]\nquota = \"4 GiB\"\nrefused_quota = {size}\n");
         let files = ConfigFiles::new(&main).with("routes/r.toml", ROUTE);
-        Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None).err().map(|problems| problems.to_string())
+        mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None)
+            .err()
+            .map(|problems| problems.to_string())
     };
     for size in ["0", "\"0 MiB\"", "\"2 GiB\""] {
         assert_eq!(problems(size), None, "{size}");
@@ -82,27 +82,6 @@ fn keeping_the_ids_of_transactional_messages_is_warned_of() {
 }
 
 #[test]
-fn loading_a_bare_config_fails_on_a_value_that_it_cannot_carry() {
-    for (route, key) in [
-        (from_msmq("", "[on_failure]\nunroutable = 'drop'"), "on_failure.unroutable"),
-        (from_msmq("", "transactional_order = false"), "to.transactional_order"),
-        (to_msmq(CONFIRMED, ""), "from.acknowledge"),
-        (to_msmq("", "message_id = 'new'"), "to.message_id"),
-        (to_msmq("", "response_queue = 'none'"), "to.response_queue"),
-        (to_msmq("", "reply_timeout = '1h'"), "to.reply_timeout"),
-        (to_msmq("", "body = 'wcf'"), "to.body"),
-        (to_msmq("", "body = 'xml'\nlists = ['a[]']"), "to.lists"),
-        (to_msmq("", "code_page = 1251"), "to.code_page"),
-        (to_msmq("", "pack = 'rebus'\ntranslate_addresses = true"), "to.translate_addresses"),
-        (from_msmq("", "body = 'json'\nshape = 'stable'"), "to.shape"),
-    ] {
-        let problems = ConfigFiles::new(MAIN).with("routes/r.toml", &route).load().unwrap_err().to_string();
-        assert!(["r.toml", key, "Settings::load"].iter().all(|part| problems.contains(part)), "{problems}");
-    }
-    ConfigFiles::new(MAIN).with("routes/r.toml", &to_msmq("", "")).with_nothing_wrong();
-}
-
-#[test]
 fn the_keys_for_replies_are_checked_and_shown() {
     let replies = |to: &str| format!("[from]\nqueue = 'private$\\replies'\n[to]\nconnector = 'rabbit'\n{to}\n");
     let valid = replies("exchange = ''\nrouting_key = '{reply_to}'");
@@ -124,7 +103,8 @@ fn the_keys_for_replies_are_checked_and_shown() {
     }
     let calls = to_msmq("", "response_queue = 'Private$\\Replies'");
     let files = ConfigFiles::new(MAIN).with("routes/calls.toml", &calls).with("routes/replies.toml", &valid);
-    let shown = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap().summary().to_string();
+    let shown =
+        mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap().summary().to_string();
     assert!(shown.to_lowercase().contains(r"expects replies in direct=os:bridge01\private$\replies for 5d"), "{shown}");
 }
 
@@ -194,7 +174,7 @@ fn only_an_unknown_placeholder_gets_a_warning() {
         (to_msmq("", "label = '{app_specific}'"), true),
     ] {
         let files = ConfigFiles::new(MAIN).with("routes/r.toml", &route);
-        let settings = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap();
+        let settings = mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap();
         let has_warning = settings.warnings.iter().any(|warning| warning.text.contains("is used as it is"));
         assert_eq!(has_warning, is_unknown, "{route}");
     }
@@ -215,7 +195,7 @@ fn declared_queues_that_share_messages_get_a_warning() {
         let files = ConfigFiles::new(MAIN)
             .with("routes/a.toml", &route("a", keys[0]))
             .with("routes/b.toml", &route("b", keys[1]));
-        let settings = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap();
+        let settings = mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap();
         let found = settings.warnings.iter().filter(|warning| warning.text.contains("also gets messages of route"));
         assert_eq!(found.count(), warnings, "{keys:?}");
     }
@@ -233,7 +213,7 @@ fn the_management_section_is_checked_and_shown() {
         ("url = 'http://r'\ntls.ca_file = 'ca.pem'", "is not encrypted"),
     ] {
         let files = ConfigFiles::new(&format!("{MAIN}\n[connectors.rabbit.management]\n{keys}\n"));
-        let loaded = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None);
+        let loaded = mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None);
         let text = loaded.map_or_else(|problems| problems.to_string(), |settings| settings.summary().to_string());
         assert!(text.contains(expected) && !text.contains("hidden"), "{expected}: {text}");
     }

@@ -3,7 +3,7 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
-use mqbridge::config::{Accepts, Problems, Settings};
+use mqbridge::config::{Accepts, Config, Problems};
 
 use super::{ConfigFiles, MAIN, NOTHING, ROUTE, main_with};
 
@@ -20,8 +20,8 @@ fn files(section: &str, from: &str) -> ConfigFiles {
     ConfigFiles::new(&format!("{MAIN}[machines.win01]\n{section}\n")).with("routes/orders.toml", &route("win01", from))
 }
 
-fn load(files: &ConfigFiles) -> Result<Settings, Problems> {
-    Settings::load(&files.dir.path().join("mqbridge.toml"), |_| Some("s3cret".to_owned()))
+fn load(files: &ConfigFiles) -> Result<Config, Problems> {
+    mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| Some("s3cret".to_owned()))
 }
 
 /// Returns the problems of the configuration and of the files that it names.
@@ -278,12 +278,6 @@ fn only_a_bridge_whose_routes_all_pull_may_do_without_listening() {
     assert_one(&files, "mqbridge.toml:4: queue_manager.listen: the list is empty");
     let to_msmq = "[from]\nconnector = 'rabbit'\nqueue = 'q'\n[to]\nqueue = 'DIRECT=OS:win01\\q'\n";
     assert_one(&files.with("routes/other.toml", to_msmq), "queue_manager.listen: the list is empty");
-}
-
-#[test]
-fn a_bare_config_cannot_carry_a_pulling_route() {
-    let problems = files(LOGIN, ORDERS).with_variable("PASSWORD", "x").problems().join("\n");
-    assert!(problems.contains("from.machine: this program can't apply the value"), "{problems}");
 }
 
 #[test]

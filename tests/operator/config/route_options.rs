@@ -1,6 +1,6 @@
 //! Validation of route options, individually and in combination.
 
-use mqbridge::config::{Framework, Summary, Unpack};
+use mqbridge::config::{Framework, Unpack};
 
 use super::{ConfigFiles, MAIN, NOTHING, route_from, route_to, wrong_in_route};
 
@@ -15,13 +15,13 @@ fn headers_of_frameworks_are_unpacked_and_packed_where_a_route_says_so() {
             .with("routes/orders.toml", &route_to(&format!("unpack = \"{word}\"")))
             .with_nothing_wrong();
         assert_eq!(route.routes[0].to.unpack, Some(unpack));
-        assert!(Summary(&route).to_string().contains("in the extension become headers"), "{}", Summary(&route));
+        assert!(route.summary().to_string().contains("in the extension become headers"), "{}", route.summary());
     }
     for (word, framework) in [("nservicebus", Framework::NServiceBus), ("rebus", Framework::Rebus)] {
         let text = format!("{PLAIN_TO_MSMQ}pack = \"{word}\"\n");
         let route = ConfigFiles::new(MAIN).with("routes/orders.toml", &text).with_nothing_wrong();
         assert_eq!(route.return_routes[0].to.pack, Some(framework));
-        assert!(Summary(&route).to_string().contains(&format!("in the format of {word}")), "{}", Summary(&route));
+        assert!(route.summary().to_string().contains(&format!("in the format of {word}")), "{}", route.summary());
     }
     for (text, expected) in [
         (

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mqbridge::config::Settings;
+use mqbridge::config::Config;
 
 use super::{ConfigFiles, MAIN, ROUTE};
 
@@ -29,8 +29,8 @@ fn files(route: &str, keys: &str) -> ConfigFiles {
         .with("unrelated.xsd", "no schema")
 }
 
-fn load(files: &ConfigFiles) -> Result<Settings, String> {
-    Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None).map_err(|problems| problems.to_string())
+fn load(files: &ConfigFiles) -> Result<Config, String> {
+    mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None).map_err(|problems| problems.to_string())
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Secrets and control characters from configuration files are never printed.
 
-use mqbridge::config::Summary;
-
 use super::{ConfigFiles, MAIN, ROUTE, main_with, wrong_in_main, wrong_in_route};
 
 #[test]
@@ -10,7 +8,7 @@ fn secrets_are_printed_nowhere() {
     let with_directory = format!("{main}[directory]\nkind = \"ldap\"\nbind_password = \"${{LDAP}}\"\n");
     let files = ConfigFiles::new(&main).with("routes/orders.toml", ROUTE).with_variable("LDAP", "s3cret");
     let config = files.load().unwrap();
-    let printed = format!("{config:?}\n{}\n{}", Summary(&config), config.inspect());
+    let printed = format!("{config:?}\n{}\n{}", config.summary(), config.inspect());
     assert!(!printed.contains("s3cret"), "{printed}");
     // Put an error in each place that contains the password.
     for (from, to) in [
@@ -19,7 +17,7 @@ fn secrets_are_printed_nowhere() {
         ("/%2f", "/a/b"),
         ("uris = [", "uris = "),
         ("\"]\n", "\"\n"),
-        ("s3cret@", "s3cret@@"),
+        ("s3cret@", "s3cretcrate::harness::bridge::config"),
         ("s3cret", "/s3cret"),
         ("uris = [", "uri = ["),
         ("bind_password", "bind_pasword"),

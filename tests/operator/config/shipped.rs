@@ -24,7 +24,7 @@ fn every_shipped_configuration_is_valid() {
             }
             _ => name.ends_with("_PASSWORD").then(|| "s3cret".to_owned()),
         };
-        match config::Settings::load(&file, passwords) {
+        match config::load(&file, passwords) {
             Ok(config) => {
                 assert_eq!(config.warnings, [], "{}", file.display());
                 assert!(!config.routes.is_empty(), "{}", file.display());
@@ -49,7 +49,7 @@ fn the_main_files_for_an_installation_are_valid_and_have_the_socket_in_the_state
 fn the_files_of_the_last_release_are_still_valid() {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/upgrade/config");
     let nothing = |_: &str| None;
-    let config = config::Settings::load(&released.join("mqbridge.toml"), nothing).unwrap();
+    let config = config::load(&released.join("mqbridge.toml"), nothing).unwrap();
     assert_eq!((config.warnings.as_slice(), config.routes.len()), (&[] as &[config::Problem], 1));
     // Also enable the keys that are commented out.
     let all = |name: &str| {

@@ -2,8 +2,6 @@
 
 use std::fs;
 
-use mqbridge::config::Summary;
-
 use super::{ConfigFiles, MAIN, NOTHING, route_from, wrong_in_route};
 use crate::harness::pki::{AUTHORITY, CertificateRequest, Pki};
 
@@ -55,7 +53,7 @@ fn trust_files_must_contain_valid_authorities() {
     let config = files.load().unwrap();
     assert_eq!(config.routes[0].from.trust.len(), 2);
     let prefix = format!("{}/", files.dir.path().display());
-    let shown = Summary(&config).to_string().replace(&prefix, "");
+    let shown = config.summary().to_string().replace(&prefix, "");
     let line = "  accepts signatures with external certificates only from the authorities in ca.pem, more.pem\n";
     assert!(shown.contains(line), "{shown}");
     for (trust, expected) in [

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mqbridge::config::{
     Accepts, Authenticate, Expiry, ExtensionPolicy, FailureDestination, HttpConfig, LogFormat, LogLevel, OnQuota,
-    Placeholder, Privacy, SecurityMode, Senders, Signature, Summary, Unroutable, UriSource,
+    Placeholder, Privacy, SecurityMode, Senders, Signature, Unroutable, UriSource,
 };
 use msmq::wire::QueuePath;
 
@@ -39,7 +39,7 @@ fn a_minimal_configuration_has_the_documented_defaults() {
     assert_eq!(config.http, None);
     assert_eq!((config.log.format, config.log.level, config.log.repeat_limit), (LogFormat::Auto, LogLevel::Info, 10));
 
-    let mqbridge::config::ConnectorConfig::Amqp091(rabbit) = &config.connectors["rabbit"];
+    let rabbit = &config.connectors["rabbit"].broker;
     let UriSource::Given(uris) = &rabbit.uris else { panic!("uris were given") };
     assert_eq!(uris[0].expose(), "amqp://guest:guest@127.0.0.1:5672/%2f");
     assert_eq!(rabbit.heartbeat, Duration::from_secs(20));
@@ -151,7 +151,7 @@ unroutable = \";Later\"
     assert!(machine.ping.is_empty() && machine.ping_first);
     assert_eq!((machine.max_sessions, machine.max_message, machine.clock_skew), (7, 64 << 10, Duration::ZERO));
     assert_eq!(config.keys.private_key_file, Some(dir.join("qm.pem")));
-    let mqbridge::config::ConnectorConfig::Amqp091(rabbit) = &config.connectors["rabbit"];
+    let rabbit = &config.connectors["rabbit"].broker;
     assert_eq!(rabbit.uris, UriSource::File(dir.join("rabbit.uri")));
     assert_eq!(rabbit.tls.client.as_ref().unwrap().key_file, dir.join("client.key"));
     assert_eq!(config.http, Some(page_as("status.corp.example", 1024)));
@@ -216,7 +216,7 @@ fn the_environment_fills_in_values_of_every_type() {
     assert_eq!((config.queue_manager.max_sessions, config.queue_manager.max_message), (12, 65_536));
     assert_eq!(config.queue_manager.idle_timeout, Duration::from_secs(90));
     assert!(config.routes[0].to.strict_order);
-    let mqbridge::config::ConnectorConfig::Amqp091(rabbit) = &config.connectors["rabbit"];
+    let rabbit = &config.connectors["rabbit"].broker;
     assert_eq!(rabbit.uris.read().unwrap()[0].expose(), "amqp://mqbridge:s3cret@127.0.0.1:5672/%2f");
 
     let unset = ConfigFiles::new(&main)
@@ -243,11 +243,8 @@ fn the_summary_shows_canonical_names() {
         )
         .with_variable("P", "s3cret");
     let mut config = files.with_nothing_wrong();
-    // Each route ends with its promise, whose text has tests of its own.
-    let summary = Summary(&config).to_string();
-    let (first, second) = summary.split_at(summary.find("route replies").unwrap());
     assert_eq!(
-        [first, second].map(|part| part.split_once("  promise: ").unwrap().0).concat(),
+        config.summary().to_string(),
         "\
 queue manager bridge01, also named bridge01.corp.example, 10.1.2.3
   listens on [::]:1801
@@ -265,27 +262,30 @@ route orders: DIRECT=OS:bridge01\\private$\\Orders
   unroutable messages: tried again; extensions over 64 KiB fail
 route replies: queue \"replies\" of rabbit to DIRECT=OS:win01\\private$\\Replies
   sends recoverable unless a message is published as transient, with 4d to reach its queue
-  what can't be delivered is dropped
+  what can't be delivered becomes a failed message
   not signed, not encrypted
   stops at 1 GiB for a destination; 256 deliveries open, settled after 1m at the latest
+note: without a [directory], signed messages with a sender SID (the default on Windows) are refused; to accept them, add \
+one and register the senders' certificates
 "
     );
     config.routes[0].from.min_signature = Signature::V2;
-    assert!(Summary(&config).to_string().contains("\n  accepts signatures of 2.0 and later only\n"));
+    assert!(config.summary().to_string().contains("\n  accepts signatures of 2.0 and later only\n"));
     config.http = Some(HttpConfig { hosts: Vec::new(), body_preview: None, ..page_as("", 1) });
     assert!(
-        Summary(&config)
+        config
+            .summary()
             .to_string()
             .contains("\n  serves health, metrics and a status page on http://127.0.0.1:9180\n")
     );
     config.http = Some(HttpConfig { page: false, ..page_as("a.example", 256) });
-    assert!(Summary(&config).to_string().contains("\n  serves health and metrics on http://127.0.0.1:9180\n"));
+    assert!(config.summary().to_string().contains("\n  serves health and metrics on http://127.0.0.1:9180\n"));
     config.http = Some(page_as("a.example", 256));
-    assert!(Summary(&config).to_string().contains(
+    assert!(config.summary().to_string().contains(
         "http://127.0.0.1:9180, the page also as a.example; any client of the page sees labels and 256 B of each failed message's body\n"
     ));
     config.queue_manager.ping_first = true;
-    assert!(Summary(&config).to_string().contains("\n  pings other machines before it connects to them\n"));
+    assert!(config.summary().to_string().contains("\n  pings other machines before it connects to them\n"));
 }
 
 #[test]

@@ -77,7 +77,7 @@ impl GuardedBridge {
         assert!(text.contains(from), "{text}");
         std::fs::write(&file, text.replace(from, to)).unwrap();
         self.directory.reload();
-        let (config, options) = bridge::settings(self.path());
+        let config = bridge::config(self.path());
         let renewal = ReloadInput {
             config: &config,
             connectors: BTreeMap::new(),
@@ -85,7 +85,7 @@ impl GuardedBridge {
             directory: Some(&self.directory),
         };
         let refit = self.running.bridge.refit();
-        let plan = refit.plan_with(renewal, &options).await.unwrap();
+        let plan = refit.plan(renewal).await.unwrap();
         refit.carry_out(plan).await.unwrap();
     }
 

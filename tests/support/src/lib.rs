@@ -16,6 +16,7 @@
     reason = "test helpers: they fail by panicking, run in real time, and are not a published API"
 )]
 
+pub mod bodies;
 pub mod body_encoders;
 pub mod corpus;
 pub mod event_docs;

@@ -100,9 +100,9 @@ impl Schema {
     ) -> Result<SchemaBody, SchemaMismatch> {
         let options = crate::ReadOptions { code_page, ..Default::default() };
         let converted = if activex::is_self_describing(body_type) || nrbf::is_binary(body) {
-            let text = crate::read_with(body, body_type, OutputFormat::Text, &options);
+            let text = crate::decode_body(body, body_type, OutputFormat::Text, &options);
             match text {
-                Ok(text) => self.xml_to_json(&text.decoded.body, None),
+                Ok(text) => self.xml_to_json(&text.body, None),
                 Err(BodyDecodeError::Unsupported(_)) if nrbf::is_binary(body) => {
                     let failure = Failure::new("is an object from BinaryMessageFormatter, which has no XML schema");
                     Err(failure.advising("replace to.schema with shape = \"stable\""))

@@ -1,6 +1,7 @@
 //! Bodies described by their body type (MS-MQMQ 2.2.12), and bodies that need no conversion.
 
-use msmq_bodies::{OutputFormat, TargetFormat, read, write, write_declared};
+use msmq_bodies::{OutputFormat, WriteFormat};
+use test_support::bodies::{read, write, write_declared};
 use test_support::body_encoders::utf16;
 
 use crate::common::{assert_unread, converted};
@@ -77,9 +78,9 @@ fn text_is_written_from_the_charset_that_it_declares() {
         (b"Zo\xeb", "text/plain;Charset=\"ISO-8859-1\""),
     ];
     for (body, content_type) in cases {
-        let written = write_declared(body, content_type, TargetFormat::ActiveXString).unwrap();
+        let written = write_declared(body, content_type, WriteFormat::ActiveXString).unwrap();
         assert_eq!((written.body.as_slice(), written.body_type), (b"Z\0o\0\xeb\0".as_slice(), 8));
     }
-    assert_eq!(write(b"Zo\xeb", TargetFormat::XmlString).unwrap_err().to_string(), "it is not valid UTF-8 text");
-    assert!(write_declared(b"a", "text/plain; charset=klingon", TargetFormat::XmlString).is_err());
+    assert_eq!(write(b"Zo\xeb", WriteFormat::XmlString).unwrap_err().to_string(), "it is not valid UTF-8 text");
+    assert!(write_declared(b"a", "text/plain; charset=klingon", WriteFormat::XmlString).is_err());
 }

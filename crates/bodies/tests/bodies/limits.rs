@@ -1,6 +1,7 @@
 //! Limits against false sizes, cycles, deep nesting and small bodies that expand greatly.
 
-use msmq_bodies::{OutputFormat, read};
+use msmq_bodies::OutputFormat;
+use test_support::bodies::read;
 use test_support::body_encoders::{boxed, class, datagram, nrbf, record, sized};
 
 use crate::common::fixtures::fixtures;

@@ -1,6 +1,7 @@
 //! Checks the manual's examples against the code.
 
-use msmq_bodies::{DecodedBody, OutputFormat, TargetFormat, read, write};
+use msmq_bodies::{DecodedBody, OutputFormat, WriteFormat};
+use test_support::bodies::{read, write};
 use test_support::body_encoders::{datagram, envelope, utf16};
 
 use crate::common::fixtures::fixtures;
@@ -52,11 +53,10 @@ fn the_examples_towards_msmq_are_true() {
     // The other formats are binary, so their rows only describe the result.
     rows.retain(|row| !["\"binary-string\"", "\"wcf\""].contains(&row[0]));
     assert_eq!(rows.len(), 3);
-    for (row, target) in rows.into_iter().zip([TargetFormat::ActiveXString, TargetFormat::XmlString, TargetFormat::Xml])
-    {
+    for (row, target) in rows.into_iter().zip([WriteFormat::ActiveXString, WriteFormat::XmlString, WriteFormat::Xml]) {
         let [_, published, sent, body_type, _] = row.try_into().unwrap();
         let expected = match target {
-            TargetFormat::ActiveXString => utf16(sent),
+            WriteFormat::ActiveXString => utf16(sent),
             _ => format!("<?xml version=\"1.0\"?>\n{sent}").into_bytes(),
         };
         let written = write(published.as_bytes(), target).unwrap();

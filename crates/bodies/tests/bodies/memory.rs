@@ -3,7 +3,8 @@
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-use msmq_bodies::{BodyDecodeError, OutputFormat, read};
+use msmq_bodies::{BodyDecodeError, OutputFormat};
+use test_support::bodies::read;
 use test_support::body_encoders::{class, datagram, envelope, nrbf, orders, record};
 
 const SIZE: usize = 4 << 20;

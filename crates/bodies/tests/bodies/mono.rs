@@ -1,6 +1,7 @@
 //! Bodies written by Mono's formatters (`fixtures/make.sh`), whose output matches that of .NET Framework.
 
-use msmq_bodies::{OutputFormat, read};
+use msmq_bodies::OutputFormat;
+use test_support::bodies::read;
 
 use crate::common::fixtures::{Fixture, fixtures};
 

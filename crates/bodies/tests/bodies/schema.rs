@@ -188,7 +188,7 @@ fn xml_in_a_string_is_converted_too() {
     let order = "<?xml version=\"1.0\" encoding=\"utf-16\"?><Order><Id>7</Id><Customer>Zoë</Customer></Order>";
     let quoted = format!("<?xml version=\"1.0\"?><string>{}</string>", order.replace('<', "&lt;"));
     let binary = msmq_bodies::WriteOptions::new(msmq_bodies::WriteFormat::BinaryString);
-    let binary = msmq_bodies::write_with(order.as_bytes(), "", &binary).unwrap().body;
+    let binary = msmq_bodies::encode_body(order.as_bytes(), "", &binary).unwrap().body;
     let expected = json(&shop(), order).unwrap();
     for (body, body_type) in [(quoted.into(), 0), (utf16(order), 8), (utf16(order), 0), (binary, 768)] {
         assert_eq!(String::from_utf8(shop().to_json(&body, body_type, None).unwrap().body).unwrap(), expected);

@@ -1,6 +1,7 @@
 //! WCF calls by a schema. `tests/e2e/recipes.rs` of the bridge lets WCF itself write and read them.
 
-use msmq_bodies::{BodyFormat, OutputFormat, Schema, SchemaBody, WcfOptions, read};
+use msmq_bodies::{BodyFormat, OutputFormat, Schema, SchemaBody, WcfOptions};
+use test_support::bodies::read;
 use test_support::oracles::bodies::{SERVICE_SCHEMA, SHOP_SCHEMA};
 
 use crate::common::wcf_calls::{call, call_with, envelope};

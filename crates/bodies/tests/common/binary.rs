@@ -1,10 +1,10 @@
 //! Reads bodies of `BinaryMessageFormatter`.
 
-use msmq_bodies::{BodyDecodeError, JsonShape, OutputFormat, ReadOptions, read_with};
+use msmq_bodies::{BodyDecodeError, JsonShape, OutputFormat, ReadOptions, decode_body};
 
 pub(crate) fn json(body: &[u8], shape: JsonShape) -> Result<String, BodyDecodeError> {
     let mut options = ReadOptions::default();
     options.shape = shape;
-    let read = read_with(body, 768, OutputFormat::Json, &options)?;
-    Ok(String::from_utf8(read.decoded.body.into_owned()).unwrap())
+    let read = decode_body(body, 768, OutputFormat::Json, &options)?;
+    Ok(String::from_utf8(read.body.into_owned()).unwrap())
 }

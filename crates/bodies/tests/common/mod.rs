@@ -9,7 +9,8 @@ pub(crate) mod wcf_calls;
 pub(crate) mod writing;
 pub(crate) mod xml;
 
-use msmq_bodies::{OutputFormat, read};
+use msmq_bodies::OutputFormat;
+use test_support::bodies::read;
 
 pub(crate) fn converted(body: &[u8], body_type: u32, wanted: OutputFormat) -> String {
     String::from_utf8(read(body, body_type, wanted).unwrap().body.into_owned()).unwrap()

@@ -1,6 +1,6 @@
 //! Reads text in a code page.
 
-use msmq_bodies::{BodyDecodeError, CodePage, OutputFormat, ReadOptions, read_with};
+use msmq_bodies::{BodyDecodeError, CodePage, OutputFormat, ReadOptions, decode_body};
 
 pub(crate) fn code_page(name: &str) -> CodePage {
     name.parse().unwrap()
@@ -14,5 +14,5 @@ pub(crate) fn read_in(
 ) -> Result<String, BodyDecodeError> {
     let mut options = ReadOptions::default();
     options.code_page = Some(code_page(page));
-    read_with(body, body_type, wanted, &options).map(|read| String::from_utf8(read.decoded.body.into_owned()).unwrap())
+    decode_body(body, body_type, wanted, &options).map(|read| String::from_utf8(read.body.into_owned()).unwrap())
 }

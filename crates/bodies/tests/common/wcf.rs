@@ -1,6 +1,6 @@
 //! Builds and reads WCF messages.
 
-use msmq_bodies::{OutputFormat, ReadOptions, read_with};
+use msmq_bodies::{OutputFormat, ReadOptions, decode_body};
 use test_support::body_encoders::{envelope, frame, sized};
 
 pub(crate) fn session(envelopes: &[(&str, &[u8])]) -> Vec<u8> {
@@ -15,7 +15,7 @@ pub(crate) fn session(envelopes: &[(&str, &[u8])]) -> Vec<u8> {
 
 pub(crate) fn action(body: &[u8]) -> Option<String> {
     let [text, json] = [OutputFormat::Text, OutputFormat::Json]
-        .map(|wanted| read_with(body, 0, wanted, &ReadOptions::default()).unwrap().soap_action);
+        .map(|wanted| decode_body(body, 0, wanted, &ReadOptions::default()).unwrap().soap_action);
     assert_eq!(text, json);
     json
 }

@@ -1,6 +1,6 @@
 //! Writes bodies from text.
 
-use msmq_bodies::{BodyEncodeError, Lists, TargetFormat, WriteFormat, WriteOptions, write_with};
+use msmq_bodies::{BodyEncodeError, Lists, WriteFormat, WriteOptions, encode_body};
 
 pub(crate) fn lists(entries: &[&str]) -> Lists {
     let mut lists = Lists::default();
@@ -13,7 +13,7 @@ pub(crate) fn lists(entries: &[&str]) -> Lists {
 pub(crate) fn written(text: &str, format: WriteFormat, entries: &[&str]) -> Result<Vec<u8>, BodyEncodeError> {
     let mut options = WriteOptions::new(format);
     options.lists = lists(entries);
-    write_with(text.as_bytes(), "text/plain", &options).map(|written| written.body)
+    encode_body(text.as_bytes(), "text/plain", &options).map(|written| written.body)
 }
 
 #[track_caller]
@@ -22,7 +22,7 @@ pub(crate) fn assert_refused(result: Result<Vec<u8>, BodyEncodeError>, because: 
     assert!(why.contains(because), "{why:?} lacks {because:?}");
 }
 
-pub(crate) const XML: WriteFormat = WriteFormat::Basic(TargetFormat::Xml);
+pub(crate) const XML: WriteFormat = WriteFormat::Xml;
 
 pub(crate) const LISTS: [&str; 8] = [
     "Lines/Line",

@@ -1,6 +1,6 @@
 //! Reads XML as JSON.
 
-use msmq_bodies::{JsonShape, OutputFormat, ReadOptions, read_with};
+use msmq_bodies::{JsonShape, OutputFormat, ReadOptions, decode_body};
 use serde_json::Value;
 
 pub(crate) const SHAPES: [JsonShape; 2] = [JsonShape::Literal, JsonShape::Stable];
@@ -16,8 +16,8 @@ pub(crate) fn options(shape: JsonShape, lists: &[&str]) -> ReadOptions {
 
 #[track_caller]
 pub(crate) fn json_text(body: impl AsRef<[u8]>, shape: JsonShape, lists: &[&str]) -> String {
-    let read = read_with(body.as_ref(), 0, OutputFormat::Json, &options(shape, lists)).unwrap();
-    String::from_utf8(read.decoded.body.into_owned()).unwrap()
+    let read = decode_body(body.as_ref(), 0, OutputFormat::Json, &options(shape, lists)).unwrap();
+    String::from_utf8(read.body.into_owned()).unwrap()
 }
 
 #[track_caller]

@@ -5,7 +5,8 @@ use std::process::Stdio;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use msmq_bodies::{OutputFormat, TargetFormat, read, write};
+use msmq_bodies::{OutputFormat, WriteFormat};
+use test_support::bodies::{read, write};
 use testkit::Mono;
 
 use crate::common::fixtures::fixtures;
@@ -22,7 +23,7 @@ fn mono_reads_what_is_written() {
 
     let text = "a & <b> \r\n\t Zoë 𝄞 ]]> ";
     let mut bodies =
-        vec![("System.String", write(text.as_bytes(), TargetFormat::XmlString), serde_json::to_string(text).unwrap())];
+        vec![("System.String", write(text.as_bytes(), WriteFormat::XmlString), serde_json::to_string(text).unwrap())];
     for (name, class) in [
         ("xml object", "Shop.Parcel"),
         ("xml array", "System.Int32[]"),
@@ -32,7 +33,7 @@ fn mono_reads_what_is_written() {
         ("xml double", "System.Double"),
     ] {
         let fixture = fixtures().find(|fixture| fixture.name == name).expect(name);
-        bodies.push((class, write(fixture.json.as_bytes(), TargetFormat::Xml), fixture.json.to_owned()));
+        bodies.push((class, write(fixture.json.as_bytes(), WriteFormat::Xml), fixture.json.to_owned()));
     }
     let mut lines = String::new();
     for (class, body, _) in &bodies {

@@ -27,7 +27,7 @@ use crate::bridge::services::reader_lock::UnconfirmedPositions;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::tracking::queues::removals::Removals;
 use crate::bridge::tracking::requests::Requests;
-use crate::config::{Expiry, FailureDestination, UnroutablePolicy};
+use crate::config::{Expiry, FailureDestination, Unroutable};
 
 /// Forwards one route: reads its queue in order, publishes, and removes what the broker confirms.
 pub(crate) struct Forwarder {
@@ -89,13 +89,13 @@ impl Forwarder {
         Settings {
             max_in_flight: config.to.max_in_flight.into(),
             strict_order: config.to.strict_order,
-            max_read: if config.to.body.is_some() { READ_TO_CONVERT } else { usize::MAX },
-            transactional_order: self.route.keeps_transactional_order(),
-            unroutable: match self.route.unroutable() {
-                UnroutablePolicy::Drop => OnUnroutable::Drop,
-                UnroutablePolicy::Retry if config.fails_unbound_keys() => OnUnroutable::RetryUntilOthersPass,
-                UnroutablePolicy::Retry => OnUnroutable::Retry,
-                UnroutablePolicy::SetAside(_) => OnUnroutable::SetAside,
+            max_read: if config.to.body.conversion.is_some() { READ_TO_CONVERT } else { usize::MAX },
+            transactional_order: self.route.config.to.transactional_order,
+            unroutable: match config.unroutable {
+                Unroutable::Drop => OnUnroutable::Drop,
+                Unroutable::RetryUntilOthersPass => OnUnroutable::RetryUntilOthersPass,
+                Unroutable::Retry => OnUnroutable::Retry,
+                Unroutable::SetAside(_) => OnUnroutable::SetAside,
             },
             expiry: match config.dead_letters() {
                 _ if config.from.expiry == Expiry::Ignored => OnExpiry::Ignore,

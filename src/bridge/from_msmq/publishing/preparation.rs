@@ -171,7 +171,7 @@ impl<'a> PublishPreparer<'a> {
             mark_decrypted(&mut translated, route).map_err(|why| self.rejected(why.to_string()))?;
         }
         if let ConversionResult::Unread { reason } = &conversion {
-            let sets_aside = route.config.to.body.is_some_and(|body| body.policy == BodyPolicy::SetAside);
+            let sets_aside = route.config.to.body.conversion.is_some_and(|body| body.policy == BodyPolicy::SetAside);
             if sets_aside || !is_repeat {
                 self.warn_unconverted(reason, message.id(), sets_aside);
             }
@@ -229,8 +229,8 @@ impl<'a> PublishPreparer<'a> {
     }
 
     async fn convert(&self, body: &ClearBody, body_type: u32, is_secret: bool) -> ConversionResult {
-        let Some(wanted) = self.route.config.to.body else { return ConversionResult::AsIs };
-        let (plaintext, reading) = (body.plaintext().clone(), self.route.body_reading().clone());
+        let Some(wanted) = self.route.config.to.body.conversion else { return ConversionResult::AsIs };
+        let (plaintext, reading) = (body.plaintext().clone(), self.route.config.to.body.clone());
         ConversionResult::run(plaintext, body_type, wanted, reading, is_secret, self.cpu_pool).await
     }
 
@@ -318,7 +318,7 @@ pub(in crate::bridge) async fn decrypt(
         // Already verified on arrival. Verifying again selects the right plaintext where two are possible.
         let _ = Authenticity::of(message, &mut body, &route.signatures);
     }
-    body.resolve(route.key_forms()).map_err(|parameters| {
+    body.resolve(route.config.from.key_forms).map_err(|parameters| {
         let advice = ambiguous_body(parameters.cipher, parameters.provider, &route.config.name);
         NotDecrypted::Invalid(format!("{}; {}", advice.cause, advice.remedy))
     })?;

@@ -105,7 +105,7 @@ impl Cursors {
         let order = if route.config.to.strict_order {
             Some(Guid::NULL)
         } else {
-            queued.sender.filter(|_| route.keeps_transactional_order())
+            queued.sender.filter(|_| route.config.to.transactional_order)
         };
         Some(SurveyedMessage {
             position,

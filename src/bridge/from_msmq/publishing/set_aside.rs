@@ -50,7 +50,7 @@ impl UndeliverableMessage {
     /// Returns whether the packet has a plaintext that `route` keeps from its broker, or may have one.
     pub(super) fn is_confidential(&self, route: &RouteEntry) -> bool {
         let reseals = route.config.reseal.is_some();
-        if !reseals && route.exposed_broker().is_none() {
+        if !reseals && route.config.to.exposed_broker.is_none() {
             return false;
         }
         StoredPacket::read(&self.packet)

@@ -16,9 +16,9 @@ use zeroize::Zeroizing;
 
 use super::accounts::{Accounts, Credential, LoginOutcome, LoginPermit, Refusal};
 use crate::config::Password;
-use crate::config::files::{MAX_FILE_SIZE, read_any};
-use crate::config::machines::{MAPPER_PORT, MachineConfig, MachineLogin, PullSource};
-use crate::config::queue_name::is_journal;
+use crate::config::main_file::machines::{MAPPER_PORT, MachineConfig, MachineLogin, PullSource};
+use crate::config::names::queue_name::is_journal;
+use crate::config::reading::files::{MAX_FILE_SIZE, read_any};
 use crate::features::kerberos;
 use crate::telemetry::text::span;
 

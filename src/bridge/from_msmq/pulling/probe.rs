@@ -13,7 +13,7 @@ use tokio::sync::{Notify, OwnedMutexGuard};
 use super::accounts::account_name;
 use super::login::{ContextResult, UnguardedLogin, explain, remote_machine};
 use crate::bridge::services::pulled::PulledPacket;
-use crate::config::machines::{MachineConfig, MachineLogin, PullSource};
+use crate::config::main_file::machines::{MachineConfig, MachineLogin, PullSource};
 use crate::telemetry::text::span;
 
 /// Somebody waits for the result, so a longer `call_timeout` does not apply.

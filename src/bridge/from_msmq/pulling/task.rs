@@ -21,7 +21,7 @@ use crate::bridge::services::peers::locator::Locator;
 use crate::bridge::services::peers::moves::HostWatch;
 use crate::bridge::services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
 use crate::config::Acknowledge;
-use crate::config::machines::PullSource;
+use crate::config::main_file::machines::PullSource;
 use crate::store::Depth;
 use crate::telemetry::pull::PullState;
 

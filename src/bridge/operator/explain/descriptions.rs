@@ -10,7 +10,7 @@ use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::config::{
     Accepts, Acknowledge, AmqpTarget, Authenticate, BodyReading, Destination, Expiry, ExtensionPolicy,
     FailureDestination, OnQuota, Placeholder, Privacy, Protection, Reseal, ResealForm, ReturnRoute, Route,
-    RoutingKeyTemplate, SecurityMode, Senders, TargetForm, UnroutablePolicy,
+    RoutingKeyTemplate, SecurityMode, Senders, TargetForm, Unroutable,
 };
 use crate::security::{AccessDenied, BadSignature, Cipher, DecryptError, HashAlgorithm};
 
@@ -37,7 +37,7 @@ pub(super) fn route(route: &RouteEntry, format_names: &[FormatName]) -> RouteDes
         connector: config.to.connector.clone(),
         exchange: config.to.exchange.clone(),
         routing_key: config.to.routing_key.to_string(),
-        is_address: config.to.is_address,
+        is_address: config.to.form == TargetForm::Address,
         placeholders: placeholders(&config.to.routing_key),
         mode: mode(config.mode),
     }
@@ -210,13 +210,13 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
             route.name
         ),
     };
-    let unroutable = match entry.unroutable() {
-        UnroutablePolicy::Drop => "it is dropped and counted, and the next message proceeds".to_owned(),
-        UnroutablePolicy::Retry if route.fails_unbound_keys() => {
+    let unroutable = match &route.unroutable {
+        Unroutable::Drop => "it is dropped and counted, and the next message proceeds".to_owned(),
+        Unroutable::RetryUntilOthersPass => {
             format!("the route retries; once the broker takes other routing keys, {}", place(&route.refused))
         }
-        UnroutablePolicy::Retry => "the route retries; later messages wait behind it".to_owned(),
-        UnroutablePolicy::SetAside(aside) => place(aside),
+        Unroutable::Retry => "the route retries; later messages wait behind it".to_owned(),
+        Unroutable::SetAside(aside) => place(aside),
     };
     let is_for_replies = route.to.routing_key.is_reply_to();
     let mut rows = vec![
@@ -248,10 +248,10 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
         line("its time limit ends in the broker", expiry_in_broker(entry)),
     ];
     let decrypts = route.mode == SecurityMode::NonTransparent && route.from.privacy != Privacy::None;
-    if let Some(broker) = entry.exposed_broker().filter(|_| decrypts && route.reseal.is_none()) {
+    if let Some(broker) = entry.config.to.exposed_broker.as_ref().filter(|_| decrypts && route.reseal.is_none()) {
         rows.push(line("it was sent encrypted", format!("it fails, because {broker}")));
     }
-    let keeps_plaintext = route.reseal.is_some() || entry.is_pulling() && entry.exposed_broker().is_some();
+    let keeps_plaintext = route.reseal.is_some() || entry.is_pulling() && entry.config.to.exposed_broker.is_some();
     if keeps_plaintext && route.refusal_exchanges().next().is_some() {
         let failed = FailureDestination::SubQueue(FailureDestination::FAILED.to_owned());
         rows.push(line("its packet would show a confidential body in an exchange", place(&failed)));
@@ -281,7 +281,7 @@ fn expiry_in_broker(route: &RouteEntry) -> &'static str {
     match route.config.from.expiry {
         Expiry::Ignored => "it stays, because it is published without its limit (from.ignore_expiry)",
         Expiry::Enforced => "the broker discards or dead-letters it",
-        Expiry::Guarded if route.options.declare => {
+        Expiry::Guarded if route.config.declare => {
             "a queue that the route has created dead-letters it; in any other it stays, with the header \
              msmq-deadline, if its sender asks for dead letters or a receipt"
         }
@@ -295,7 +295,7 @@ fn expiry_in_broker(route: &RouteEntry) -> &'static str {
 /// Describes route settings whose effect the example message does not show.
 pub(super) fn notes(route: &Route, reading: &BodyReading) -> Vec<String> {
     let mut notes = Vec::new();
-    if let Some(body) = route.to.body {
+    if let Some(body) = route.to.body.conversion {
         notes.push(reading.describe(body));
     }
     if route.to.routing_key.is_reply_to() {
@@ -346,7 +346,7 @@ pub(super) fn protection(protection: Protection) -> String {
 
 /// Lists the AMQP properties and headers of a published message, each with the source of its value.
 pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
-    let form = to.form();
+    let form = to.form;
     let mut properties = Vec::new();
     let mut property = |name: &str, value: Option<String>, from: &str| {
         let value = value.map(|value| ExplainedProperty { name: name.to_owned(), value, from: from.to_owned() });

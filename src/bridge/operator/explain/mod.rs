@@ -13,7 +13,7 @@ mod pulled;
 mod rehearsal;
 mod stored;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,9 +27,9 @@ use serde::Serialize;
 
 pub(crate) use self::breakdown::{Breakdown, Extremes};
 use self::memory::MemoryMedium;
-pub(crate) use self::protection::ExampleEncryption;
+pub use self::protection::ExampleEncryption;
 pub(crate) use self::rehearsal::{Rehearsal, RehearsalFindings, RehearsedMessage};
-pub(crate) use self::stored::StoredNames;
+pub use self::stored::StoredNames;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
 use crate::bridge::routes::admission::Admission;
@@ -50,7 +50,7 @@ use crate::bridge::services::stored_packet::PulledMessage;
 use crate::bridge::translate::{
     ForwardedBody, ProcessedBody, add_pulled_headers, address_reply, example_to_amqp, mark_decrypted,
 };
-use crate::config::{Accepts, Config, Destination, Options, ReturnRoute, Settings, TargetForm, check_sendable};
+use crate::config::{Accepts, Config, Destination, ReturnRoute, TargetForm, check_sendable};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::security::{ClearBody, Keyring, SendKeyCache};
 use crate::store::{Requester, Store, StoreError, StoreOptions};
@@ -65,7 +65,6 @@ pub struct Explainer {
     cpu_pool: CpuPool,
     locator: Locator,
     return_routes: Vec<ReturnRoute>,
-    options: Options,
     /// The names of the routes whose queues have no number yet.
     unnumbered: BTreeSet<String>,
     /// The names of the routes that have `from.private_id` in their files.
@@ -175,7 +174,7 @@ pub struct RouteDescription {
 
 impl RouteDescription {
     pub(crate) const fn form(&self) -> TargetForm {
-        TargetForm::of(self.is_address)
+        if self.is_address { TargetForm::Address } else { TargetForm::RoutingKey }
     }
 }
 
@@ -304,24 +303,12 @@ impl From<Vec<RouteTableError>> for ExplainError {
 }
 
 impl Explainer {
-    /// Creates an explainer for a configuration. `numbers` holds the known private queue numbers, by lower-case queue
-    /// path.
+    /// Creates an explainer for a configuration, with the queue numbers and directory records that the bridge has stored.
     ///
     /// # Errors
     /// Fails if a bridge could not start with this configuration either.
     pub async fn new(
-        config: Config,
-        own: Guid,
-        numbers: &BTreeMap<String, u32>,
-        directory: Option<Arc<dyn Directory>>,
-        clock: Clock,
-    ) -> Result<Self, ExplainError> {
-        Self::with_settings(config.into(), own, &StoredNames::of_numbers(numbers.clone()), directory, clock).await
-    }
-
-    /// Like [`Self::new`], but with route options and the directory records that the bridge has stored.
-    pub(crate) async fn with_settings(
-        Settings { mut config, options }: Settings,
+        mut config: Config,
         own: Guid,
         stored: &StoredNames,
         directory: Option<Arc<dyn Directory>>,
@@ -342,10 +329,10 @@ impl Explainer {
             .collect();
         let of_file = directory.as_ref().filter(|directory| !directory.is_kept_elsewhere());
         for (index, route) in config.routes.iter_mut().enumerate() {
-            let queue = options.queue_name(route).to_lowercase();
+            let queue = route.queue_name().to_lowercase();
             let mut known = stored.numbers.get(&queue).map(|&id| private_id(id, &queue, &records));
             if let (None, Some(directory)) = (known, of_file) {
-                let machine = options.foreign.machine_of(&route.name, &config.queue_manager.name).to_owned();
+                let machine = route.owner(&config.queue_manager.name).to_owned();
                 let path = PathName { machine, queue: route.from.queue.clone() };
                 known = directory.queue_by_path(&path).await?.and_then(|queue| queue.private_id);
             }
@@ -357,19 +344,16 @@ impl Explainer {
             route.from.private_id = route.from.private_id.or(known).or(Some(unknown));
         }
         let manager = &config.queue_manager;
-        let listed = listed_access(&config.routes, &options, &manager.name, directory.as_deref()).await?;
-        let decryptor = BodyDecryptor::from_config(&config, &options, Keyring::default(), clock);
+        let listed = listed_access(&config.routes, &manager.name, directory.as_deref()).await?;
+        let decryptor = BodyDecryptor::from_config(&config, Keyring::default(), clock);
         let checker = SecurityChecker::new(directory.clone(), decryptor.cpu_pool(), clock, Arc::default());
-        let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?).with_addresses(&options);
+        let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?).with_addresses(&config);
         let keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime);
         let protector = MessageProtector::new(own, None, locator.clone(), keys, decryptor.cpu_pool(), clock);
-        let own_queues = OwnQueues::from_config(&config, &options);
+        let own_queues = OwnQueues::from_config(&config);
         let route_services =
             RouteServices::from_config(&config, &own_queues, own, &store, &decryptor, &protector).await;
-        let routes =
-            RouteTable::build_with(config.routes, &options, &route_services, &listed, &RouteTable::default(), |_| {
-                false
-            })?;
+        let routes = RouteTable::build(&config, &route_services, &listed, &RouteTable::default(), |_| false)?;
         match &directory {
             Some(directory) if directory.is_kept_elsewhere() => {
                 routes.foreign().learn_guids(directory.as_ref()).await;
@@ -391,7 +375,6 @@ impl Explainer {
             cpu_pool: decryptor.cpu_pool(),
             locator,
             return_routes,
-            options,
             unnumbered,
             fixed,
             own,
@@ -403,12 +386,7 @@ impl Explainer {
     ///
     /// # Errors
     /// Fails if the directory is unavailable.
-    pub async fn explain(&self, name: &FormatName, example: &Example) -> Result<NameExplanation, ExplainError> {
-        self.explain_with(name, example, ExampleEncryption::Never).await
-    }
-
-    /// Like [`Self::explain`], for a message that may be encrypted.
-    pub(crate) async fn explain_with(
+    pub async fn explain(
         &self,
         name: &FormatName,
         example: &Example,
@@ -447,7 +425,7 @@ impl Explainer {
         encryption: ExampleEncryption,
     ) -> NameExplanation {
         let config = &route.config;
-        let mut notes = descriptions::notes(config, route.body_reading());
+        let mut notes = descriptions::notes(config, &route.config.to.body);
         let mut format_names = route.format_names(self.own);
         // Every route has a `from.private_id` here, which would hide the directory's number.
         let registered = route.records.private_id_of(&route.path()).filter(|_| !self.fixed.contains(&config.name));
@@ -565,7 +543,7 @@ impl Explainer {
         marks: AuthenticationFlags,
         pulled: Option<&PulledMessage>,
     ) -> ExampleOutcome {
-        if route.config.to.body.is_some() {
+        if route.config.to.body.conversion.is_some() {
             let (sample, body_type) = sample_body(message.properties.body_type);
             message.properties.set_body(sample.into(), body_type);
         }
@@ -609,7 +587,7 @@ impl Explainer {
             because,
             outgoing_queue: format!("{PREFIX}{to}"),
             protection: descriptions::protection(route.protection),
-            body: self.options.return_route(&route.name).body.describe(&route.to),
+            body: route.to.body.describe(),
         }
     }
 

@@ -6,7 +6,7 @@ use super::{
     Example, ExampleEncryption, ExplainError, Explainer, FOLLOWS_REPLY_TO, IS_FIXED, NameExplanation,
     RemoteDestination, Verdict,
 };
-use crate::config::problem::{Quoted, suggestion};
+use crate::config::reading::problem::{Quoted, suggestion};
 use crate::config::{Destination, ReturnRoute};
 
 impl Explainer {
@@ -19,24 +19,24 @@ impl Explainer {
         encryption: ExampleEncryption,
     ) -> Result<NameExplanation, ExplainError> {
         if self.admission.find(queue, example.called_address()).is_ok() {
-            return self.explain_with(queue, example, encryption).await;
+            return self.explain(queue, example, encryption).await;
         }
         if let Some(route) = self.return_routes.iter().find(|route| route.name == word) {
             return self.explain_return_route(route).await;
         }
         let routes = self.admission.routes();
         if let Some(route) = routes.entries().iter().find(|route| route.config.name == word) {
-            let name = route.pull().map_or_else(
+            let name = route.config.from.pull.as_ref().map_or_else(
                 || DirectName {
                     protocol: Protocol::Os,
-                    address: self.options.machine_of(word, ".").to_owned(),
+                    address: route.config.owner(".").to_owned(),
                     queue: route.config.from.queue.clone(),
                 },
                 |source| source.queue.clone(),
             );
-            return self.explain_with(&FormatName::Direct(name), example, encryption).await;
+            return self.explain(&FormatName::Direct(name), example, encryption).await;
         }
-        let mut refused = self.explain_with(queue, example, encryption).await?;
+        let mut refused = self.explain(queue, example, encryption).await?;
         let from_msmq = routes.entries().iter().map(|route| route.config.name.as_str());
         let names = from_msmq.chain(self.return_routes.iter().map(|route| route.name.as_str()));
         refused.notes.push(format!("no route is named {}{}", Quoted(word), suggestion(word, names, "the routes are")));

@@ -20,10 +20,12 @@ const WRAPPED_KEY_SIZE: usize = 12 + RSA_SIZE;
 
 /// When the example message is encrypted.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum ExampleEncryption {
+pub enum ExampleEncryption {
+    /// Not even if the route requires it.
     Never,
     /// If the route or the directory would otherwise refuse it.
     IfRequired,
+    /// Whatever the route requires.
     Always,
 }
 

@@ -13,7 +13,7 @@ use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::security_checks::{NotAdmitted, Occasion};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
-use crate::config::machines::{PULL_PREFIX, PullSource};
+use crate::config::main_file::machines::{PULL_PREFIX, PullSource};
 use crate::config::{Acknowledge, Authenticate, Expiry};
 
 impl Explainer {
@@ -29,7 +29,7 @@ impl Explainer {
         let Some((route, source)) = self.pulling_route(|source| source.is_named(&direct)) else { return Ok(None) };
         let name = FormatName::Direct(if machine.is_some() { source.queue.clone() } else { direct });
         let mut message = self.message(&name, &route, example);
-        let mut notes = descriptions::notes(&route.config, route.body_reading());
+        let mut notes = descriptions::notes(&route.config, &route.config.to.body);
         notes.extend(self.protect(&mut message, &route, ExampleEncryption::Never).await);
         Ok(Some(NameExplanation {
             format_name: name.to_string(),
@@ -55,8 +55,8 @@ impl Explainer {
 
     fn pulling_route(&self, is_it: impl Fn(&PullSource) -> bool) -> Option<(Arc<RouteEntry>, PullSource)> {
         let routes = self.admission.routes();
-        let route = routes.entries().iter().find(|route| route.pull().is_some_and(&is_it))?;
-        Some((Arc::clone(route), route.pull()?.clone()))
+        let route = routes.entries().iter().find(|route| route.config.from.pull.as_ref().is_some_and(&is_it))?;
+        Some((Arc::clone(route), route.config.from.pull.as_ref()?.clone()))
     }
 
     /// Passes a message through the stored form, the security checks and translation, like a pulled one.

@@ -10,7 +10,7 @@ use crate::store::{Note, NoteCategory, NoteEntry, QueueId, Store, StoreError, no
 
 /// The stored queue numbers and directory records, read from a running bridge or from the store file of a stopped one.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct StoredNames {
+pub struct StoredNames {
     /// The private numbers that the store gives its queues, by lower-case path.
     pub(super) numbers: BTreeMap<String, u32>,
     /// The cached directory record of each queue, by lower-case path.
@@ -18,10 +18,6 @@ pub(crate) struct StoredNames {
 }
 
 impl StoredNames {
-    pub(super) const fn of_numbers(numbers: BTreeMap<String, u32>) -> Self {
-        Self { numbers, records: BTreeMap::new() }
-    }
-
     /// Reads an open store.
     pub(crate) fn of_store(store: &Store) -> Result<Self, StoreError> {
         Ok(Self::new(store.queues(), store.notes(NoteCategory::Queue)?))

@@ -9,7 +9,7 @@ use super::selection::Purpose;
 use super::{Condition, OperationCounts, QueueAdmin, QueueError, Selector};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::queue_names::{PREFIX, REFUSED, UNSENDABLE};
-use crate::config::queue_name::is_same_name;
+use crate::config::names::queue_name::is_same_name;
 
 /// A request to move messages between queues.
 #[derive(Clone, Debug, Default)]

@@ -15,8 +15,8 @@ use crate::bridge::services::queue_names::{
 };
 use crate::bridge::tracking::queues::outgoing::QueuePurpose;
 use crate::config::check_sub_queue;
-use crate::config::machines::PULL_PREFIX;
-use crate::config::queue_name::check_destination;
+use crate::config::main_file::machines::PULL_PREFIX;
+use crate::config::names::queue_name::check_destination;
 use crate::store::QueueId;
 
 /// The system queues that MSMQ does not have. They are created on first use.
@@ -211,7 +211,7 @@ impl QueueAdmin {
             return Ok(route.path());
         }
         let routes = self.admission.routes();
-        let pulls_it = |route: &&Arc<RouteEntry>| matches!((route.pull(), &name), (Some(source), FormatName::Direct(direct)) if source.is_named(direct));
+        let pulls_it = |route: &&Arc<RouteEntry>| matches!((route.config.from.pull.as_ref(), &name), (Some(source), FormatName::Direct(direct)) if source.is_named(direct));
         let remedy = match routes.entries().iter().find(pulls_it) {
             Some(route) => format!(
                 "messages that were pulled from it are in {}, and \"queue peek --remote {}\" looks into it",

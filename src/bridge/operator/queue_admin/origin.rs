@@ -12,7 +12,7 @@ use super::{QueueAdmin, QueueError};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::queue_names::{PREFIX, REFUSED, ROUTE_PREFIX, UNREADABLE, UNSENDABLE};
 use crate::config::Destination;
-use crate::config::queue_name::is_same_name;
+use crate::config::names::queue_name::is_same_name;
 use crate::store::{SetAside, StoredMessage};
 
 /// What the store has recorded about the route of a message.

@@ -1,6 +1,6 @@
 //! Decodes a message body for `decode --body` and `queue peek --body`.
 
-use msmq_bodies::{BodyDecodeError, BodyFormat, OutputFormat, read};
+use msmq_bodies::{BodyDecodeError, BodyFormat, OutputFormat, ReadOptions, decode_body};
 use serde::{Deserialize, Serialize};
 
 use super::preview::{BodyPreview, preview};
@@ -26,9 +26,11 @@ pub(crate) struct ReadableBody {
 
 impl ReadableBody {
     pub(crate) fn of(body: &[u8], body_type: u32) -> Self {
-        let read = match read(body, body_type, OutputFormat::Text) {
-            Err(BodyDecodeError::Unsupported(_)) => read(body, body_type, OutputFormat::Json),
-            Ok(text) if text.form == Some(BodyFormat::DotnetBinary) => read(body, body_type, OutputFormat::Json),
+        let options = ReadOptions::default();
+        let decode = |wanted| decode_body(body, body_type, wanted, &options);
+        let read = match decode(OutputFormat::Text) {
+            Err(BodyDecodeError::Unsupported(_)) => decode(OutputFormat::Json),
+            Ok(text) if text.form == Some(BodyFormat::DotnetBinary) => decode(OutputFormat::Json),
             text => text,
         };
         let read = match read {

@@ -5,12 +5,9 @@ use std::time::Duration;
 
 use connector_management::{Keys, Queue, Reach, RestingPlace, Topology};
 
-use crate::config::promise::BrokerFacts;
-use crate::config::reply_to::queue_name;
-use crate::config::{
-    Accepts, Delivery, LEDGER_BYTES, ManagementConfig, ReturnOptions, ReturnRoute, Route, RouteOptions,
-    UnroutablePolicy,
-};
+use crate::config::describing::promise::BrokerFacts;
+use crate::config::names::reply_to::queue_name;
+use crate::config::{Accepts, Delivery, LEDGER_BYTES, ManagementConfig, ReturnRoute, Route, Unroutable};
 use crate::telemetry::text::exact_span;
 
 /// The first version in which every quorum queue has strict priorities.
@@ -128,20 +125,15 @@ impl<'a> Findings<'a> {
         [stopping, others].concat()
     }
 
-    pub(super) fn of_target(
-        &mut self,
-        (route, options): (&Route, &RouteOptions),
-        (exchange, keys): (&str, &Keys),
-        reach: &Reach<'_>,
-    ) {
+    pub(super) fn of_target(&mut self, route: &Route, (exchange, keys): (&str, &Keys), reach: &Reach<'_>) {
         // A missing exchange or queue is reported without this API, and a route that declares adds its own binding.
-        let effect = match route.unroutable_policy(options) {
-            UnroutablePolicy::Retry => Some("messages wait"),
-            UnroutablePolicy::SetAside(_) => Some("messages fail"),
+        let effect = match &route.unroutable {
+            Unroutable::Retry | Unroutable::RetryUntilOthersPass => Some("messages wait"),
+            Unroutable::SetAside(_) => Some("messages fail"),
             // The route expects to have no subscriber at times.
-            UnroutablePolicy::Drop => None,
+            Unroutable::Drop => None,
         };
-        if let Some(effect) = effect.filter(|_| reach.queues.is_empty() && reach.is_complete && !options.declare) {
+        if let Some(effect) = effect.filter(|_| reach.queues.is_empty() && reach.is_complete && !route.declare) {
             let cause = match keys {
                 Keys::One(key) => format!("no binding of exchange {exchange:?} leads the key {key:?} to a queue"),
                 Keys::Like(keys) => format!("no binding of exchange {exchange:?} leads keys like {keys:?} to a queue"),
@@ -153,10 +145,10 @@ impl<'a> Findings<'a> {
         self.of_places(&route.name, &places);
         self.of_expiry(&route.name, &places, &reach.queues);
         // A queue that the route creates for itself is not expected to have other publishers.
-        let declared = route.declarations(options).unwrap_or_default();
+        let declared = route.declarations().unwrap_or_default();
         let is_own = |queue: &Queue| declared.iter().any(|it| it.name == queue.name());
         let has_lasting = reach.queues.iter().any(|queue| !queue.is_temporary());
-        for queue in reach.queues.iter().filter(|it| options.priority.is_none() && !(has_lasting && it.is_temporary()))
+        for queue in reach.queues.iter().filter(|it| route.to.priority.is_none() && !(has_lasting && it.is_temporary()))
         {
             if queue.is_quorum() && self.topology.version() >= STRICT_PRIORITIES && !is_own(queue) {
                 self.about(queue, &route.name, "counts no priority as 4, above MSMQ's default of 3", BELOW_NATIVE);
@@ -172,8 +164,8 @@ impl<'a> Findings<'a> {
         }
     }
 
-    pub(super) fn of_source(&mut self, route: &ReturnRoute, options: &ReturnOptions) {
-        if let Some(ledger) = options.ledger.as_ref().and_then(|name| self.topology.queue(name))
+    pub(super) fn of_source(&mut self, route: &ReturnRoute) {
+        if let Some(ledger) = route.from.ledger.as_ref().and_then(|name| self.topology.queue(name))
             && ledger.retention().is_some_and(|bytes| bytes < u64::from(LEDGER_BYTES / 2))
         {
             self.about(ledger, &route.name, "is a ledger whose retention can delete recent entries", SHORT_LEDGER);
@@ -182,7 +174,7 @@ impl<'a> Findings<'a> {
         let places = self.topology.resting_places_from(queue);
         self.of_places(&route.name, &places);
         self.of_expiry(&route.name, &places, &[queue]);
-        if let Some((timeout, settle_after)) = queue.consumer_timeout().zip(route.settle_after(options))
+        if let Some((timeout, settle_after)) = queue.consumer_timeout().zip(route.settle_after())
             && timeout <= settle_after
         {
             let cause = format!(
@@ -194,11 +186,11 @@ impl<'a> Findings<'a> {
         if queue.delays_returns() {
             self.about(queue, &route.name, "delays returned messages", DELAYED_RETRY);
         }
-        if options.expects_other_bridges() && queue.has_default_disconnected_timeout() {
+        if route.expects_other_bridges() && queue.has_default_disconnected_timeout() {
             self.about(queue, &route.name, "waits for the consumer of a dead node", SLOW_TAKEOVER);
         }
         let has_rivals = queue.consumer_tags().len() > 1 && route.to.delivery == Some(Delivery::Transactional);
-        if (has_rivals || options.expects_other_bridges()) && !queue.has_single_active_consumer() {
+        if (has_rivals || route.expects_other_bridges()) && !queue.has_single_active_consumer() {
             self.about(queue, &route.name, "serves several bridges or consumers at once", COMPETING);
         }
     }

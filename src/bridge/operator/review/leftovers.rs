@@ -9,11 +9,8 @@ use connector_api::QueueDeclaration;
 use connector_management::{KeyIndex, Keys};
 
 use super::removal::RemovalCommands;
-use crate::config::reply_to::queue_name;
-use crate::config::{Config, Options, Problem, Severity};
-
-/// A configuration at one time.
-type Configuration<'a> = (&'a Config, &'a Options);
+use crate::config::names::reply_to::queue_name;
+use crate::config::{Config, Problem, Severity};
 
 /// A virtual host, and a queue in it.
 type QueueKey = (String, String);
@@ -36,7 +33,7 @@ struct Declaration<'a> {
 }
 
 /// Returns a warning for each queue and binding that is left over. Reads the connectors' files of URIs.
-pub(crate) fn leftovers(before: Configuration<'_>, after: Configuration<'_>) -> Vec<Problem> {
+pub(crate) fn leftovers(before: &Config, after: &Config) -> Vec<Problem> {
     let earlier = Usage::of(before);
     let current = Usage::of(after);
     let new_queues = current.declarations().filter(|(key, _)| !earlier.declared.contains_key(key));
@@ -52,22 +49,22 @@ pub(crate) fn leftovers(before: Configuration<'_>, after: Configuration<'_>) -> 
             (None, None) if current.named.contains(key) => return None,
             (None, None) => (old.route, current.unused_queue(host, old, commands)),
         };
-        Some(Problem { severity: Severity::Warning, file: after.0.route_file(route), line: None, key: None, text })
+        Some(Problem { severity: Severity::Warning, file: after.route_file(route), line: None, key: None, text })
     };
     earlier.declarations().filter_map(leftover).collect()
 }
 
 impl<'a> Usage<'a> {
-    fn of((config, options): Configuration<'a>) -> Self {
+    fn of(config: &'a Config) -> Self {
         let mut usage = Self::default();
-        for (name, connector) in config.all_connectors() {
-            let commands = RemovalCommands::new(&connector.broker().uris, options.management.get(&name));
+        for (name, connector) in &config.connectors {
+            let commands = RemovalCommands::new(&connector.broker.uris, connector.management.as_ref());
             // Without its virtual host, nothing shows whether a queue is still in use.
-            usage.commands.extend(commands.map(|commands| (name, commands)));
+            usage.commands.extend(commands.map(|commands| (name.clone(), commands)));
         }
         let mut publishers = BTreeMap::<_, Vec<_>>::new();
         for route in &config.routes {
-            let declares = options.route(&route.name).declare;
+            let declares = route.declare;
             let host = usage.add(&route.name, &route.to.connector, route.topology(), declares);
             match route.exchange_and_keys() {
                 Some((exchange, Keys::One(queue))) if exchange.is_empty() => {
@@ -83,8 +80,7 @@ impl<'a> Usage<'a> {
             usage.publishers.insert(exchange, KeyIndex::new(routes, |(_, keys)| keys.as_str()));
         }
         for route in &config.return_routes {
-            let options = options.return_route(&route.name);
-            let host = usage.add(&route.name, &route.from.connector, route.topology(&options), options.declare);
+            let host = usage.add(&route.name, &route.from.connector, route.topology(), route.declare);
             usage.named.insert((host, queue_name(&route.from.queue).into_owned()));
         }
         usage

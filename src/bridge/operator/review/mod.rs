@@ -15,9 +15,9 @@ use msmq::net::Clock;
 
 pub(crate) use self::findings::Finding;
 use self::findings::Findings;
-use crate::config::promise::{BrokerFacts, Promise};
-use crate::config::reply_to::queue_name;
-use crate::config::{ManagementConfig, ReturnOptions, ReturnRoute, Route, RouteOptions};
+use crate::config::describing::promise::{BrokerFacts, Promise};
+use crate::config::names::reply_to::queue_name;
+use crate::config::{ManagementConfig, ReturnRoute, Route};
 
 /// Generous, because a broker with tens of thousands of queues takes seconds to list them.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -68,30 +68,30 @@ impl Review {
     pub(crate) fn new<'a>(
         topology: &Topology,
         management: &ManagementConfig,
-        from_msmq: impl Iterator<Item = (&'a Route, &'a RouteOptions)>,
-        to_msmq: impl Iterator<Item = (&'a ReturnRoute, &'a ReturnOptions)>,
+        from_msmq: impl Iterator<Item = &'a Route>,
+        to_msmq: impl Iterator<Item = &'a ReturnRoute>,
     ) -> Self {
         let (mut findings, mut waits) = (Findings::new(topology, management), BTreeMap::new());
         let (mut promises, mut has_consumers) = (BTreeMap::new(), false);
         let shows_all = topology.unseen(false).is_empty();
-        for (route, options) in from_msmq {
+        for route in from_msmq {
             let target = route.exchange_and_keys();
             let reach = target.as_ref().map(|(exchange, keys)| topology.reach(exchange, keys));
             if let Some(((exchange, keys), reach)) = target.as_ref().zip(reach.as_ref()) {
-                findings.of_target((route, options), (exchange, keys), reach);
+                findings.of_target(route, (exchange, keys), reach);
             }
             findings.of_refusals(route);
-            let why_wait = order::why_wait(route, options, reach.as_ref());
+            let why_wait = order::why_wait(route, reach.as_ref());
             // A quorum queue can reject the first message of a channel, which only ordered messages wait for.
             let has_quorum = reach.iter().flat_map(|reach| &reach.queues).any(|queue| queue.is_quorum());
             let never_rejects = why_wait.is_none() && !has_quorum;
             let is_known = shows_all && reach.is_some_and(|reach| reach.is_complete);
             let facts = BrokerFacts { never_rejects, ..findings.facts(&route.name, is_known) };
-            promises.insert(route.name.clone(), route.promise(options, facts));
+            promises.insert(route.name.clone(), route.promise(facts));
             waits.insert(route.name.clone(), why_wait);
         }
-        for (route, options) in to_msmq {
-            findings.of_source(route, options);
+        for route in to_msmq {
+            findings.of_source(route);
             has_consumers = true;
             let queue = topology.queue(&queue_name(&route.from.queue));
             let known = queue.filter(|queue| shows_all && queue.has_known_settings());
@@ -102,7 +102,7 @@ impl Review {
                 has_delivery_limit: known.map(|queue| queue.delivery_limit().is_some()),
                 ..findings.facts(&route.name, known.is_some())
             };
-            promises.insert(route.name.clone(), route.promise(options, facts));
+            promises.insert(route.name.clone(), route.promise(facts));
         }
         Self { findings: findings.into_sorted(), unseen: topology.unseen(has_consumers), waits, promises }
     }

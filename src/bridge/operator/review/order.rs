@@ -5,13 +5,14 @@
 
 use connector_management::Reach;
 
-use crate::config::{Route, RouteOptions, UnroutablePolicy};
+use crate::config::{Route, Unroutable};
 
 /// Returns why the route must wait, or `None` if it need not.
-pub(super) fn why_wait(route: &Route, options: &RouteOptions, reach: Option<&Reach<'_>>) -> Option<String> {
+pub(super) fn why_wait(route: &Route, reach: Option<&Reach<'_>>) -> Option<String> {
     let Some(reach) = reach else { return Some("the queues that the route reaches are not known".to_owned()) };
     // A route that declares publishes an unroutable message once more.
-    let retries_unroutable = options.declare || route.unroutable_policy(options) == UnroutablePolicy::Retry;
+    let retries_unroutable =
+        route.declare || matches!(route.unroutable, Unroutable::Retry | Unroutable::RetryUntilOthersPass);
     let unroutable =
         (retries_unroutable && !reach.is_always_routed).then_some("some routing keys may match no binding");
     reach.why_may_reject().or_else(|| unroutable.map(str::to_owned))

@@ -122,12 +122,7 @@ async fn read(
     let compare = move || {
         let from_msmq = active.routes.entries().iter().filter(|route| route.config.to.connector == connector);
         let to_msmq = active.return_routes.iter().filter(|route| route.config.from.connector == connector);
-        Review::new(
-            &topology,
-            &config,
-            from_msmq.map(|route| (&route.config, &route.options)),
-            to_msmq.map(|route| (&route.config, &route.options)),
-        )
+        Review::new(&topology, &config, from_msmq.map(|route| &route.config), to_msmq.map(|route| &route.config))
     };
     tokio::task::spawn_blocking(compare).await.map_err(|error| Fault::plain(FaultKind::Other, error.to_string()))
 }

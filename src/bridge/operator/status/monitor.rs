@@ -58,7 +58,7 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
         let wake = view.clock.now() + Duration::from_secs(pause as u64);
         let check = async {
             view.clock
-                .sleep_until(wake.min(next_summary).min(last_heartbeat + view.active_routes.now().log.heartbeat))
+                .sleep_until(wake.min(next_summary).min(last_heartbeat + view.active_routes.now().heartbeat))
                 .await;
             // A reload during the check counts as later, so that it gets the credit for what it ends.
             let (reloads, view) = (view.services.counters.reloads().0, Arc::clone(&view));
@@ -71,7 +71,6 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
         // The check was cancelled with the runtime, or has panicked, which is reported.
         let Ok((problems, reloads)) = checked else { continue };
         let (now, active) = (view.clock.now(), view.active_routes.now());
-        let options = &active.log;
         for change in tracker.observe(now, problems, reloads, |problem| view.flow_of(problem)) {
             view.log_change(&change);
         }
@@ -79,7 +78,7 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
             summaries.log(&view, &tracker);
             next_summary = now + summary::EVERY;
         }
-        if now >= last_heartbeat + options.heartbeat {
+        if now >= last_heartbeat + active.heartbeat {
             view.log_heartbeat(tracker.open_count());
             last_heartbeat = now;
         }

@@ -25,7 +25,7 @@ pub(crate) struct PullStatus {
 impl BridgeView {
     pub(crate) fn pulls(&self) -> Vec<PullStatus> {
         let status = |route: &RouteEntry| {
-            let queue = route.pull()?.origin();
+            let queue = route.config.from.pull.as_ref()?.origin();
             let PullReading { state, pulled, given_back, repeated, last_age } = route.counters.pull.read();
             Some(PullStatus {
                 route: route.config.name.clone(),

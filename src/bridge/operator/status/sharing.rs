@@ -19,14 +19,15 @@ pub(crate) enum ResendError {
 impl BridgeView {
     pub(super) fn shared_routes(&self) -> SharedRoutes {
         let active = self.active_routes.now();
-        let shared = active.return_routes.iter().filter(|route| route.ledger().is_some());
+        let shared = active.return_routes.iter().filter(|route| route.config.from.ledger.is_some());
         shared.map(|route| (route.config.name.clone(), route.sharing.view().bridges.clone())).collect()
     }
 
     /// Lets a route send the messages of its waiting takeover as new ones.
     pub(crate) fn give_up_takeover(&self, name: &str) -> Result<(), ResendError> {
         let active = self.active_routes.now();
-        let route = active.return_routes.iter().find(|route| route.config.name == name && route.ledger().is_some());
+        let route =
+            active.return_routes.iter().find(|route| route.config.name == name && route.config.from.ledger.is_some());
         let sharing = &route.ok_or_else(|| ResendError::NoRoute(name.to_owned()))?.sharing;
         let first = sharing.view().takeover.as_ref().map(|(first, _)| *first);
         sharing.given_up.send_replace(Some(first.ok_or_else(|| ResendError::NoTakeover(name.to_owned()))?));

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 use msmq::wire::{FormatName, Protocol, QueuePath};
 
-use crate::config::queue_name::{folded, is_destination};
-use crate::config::{Accepts, Config, Delivery, Destination, Options, ReturnRoute, Route};
+use crate::config::names::queue_name::{folded, is_destination};
+use crate::config::{Accepts, Config, Delivery, Destination, ReturnRoute, Route};
 
 /// The exchange through which Rebus sends to a queue, with the queue's name as the routing key.
 const REBUS_DIRECT: &str = "RebusDirect";
@@ -107,7 +107,7 @@ pub(crate) struct EndpointTable {
 impl EndpointTable {
     /// Builds the table. Of several routes for one endpoint, one that carries a framework's headers is preferred, and
     /// then one whose queues have the same name on both sides.
-    pub(super) fn new(config: &Config, options: &Options) -> Self {
+    pub(super) fn new(config: &Config) -> Self {
         let mut table = Self::default();
         let mut to_msmq: Vec<_> =
             config.return_routes.iter().filter_map(|route| Some((route, destination(route)?))).collect();
@@ -117,22 +117,22 @@ impl EndpointTable {
         }
         let mut from_msmq: Vec<_> = config.routes.iter().collect();
         from_msmq.sort_by_cached_key(|route| {
-            let is_pulling = options.pull(&route.name).is_some();
+            let is_pulling = route.from.pull.is_some();
             (!is_destination(&route.from.queue), route.to.unpack.is_none(), is_pulling, !has_one_name(route))
         });
         for route in from_msmq {
-            table.add_source_queue(route, config, options);
+            table.add_source_queue(route, config);
         }
         table
     }
 
-    fn add_source_queue(&mut self, route: &Route, config: &Config, options: &Options) {
+    fn add_source_queue(&mut self, route: &Route, config: &Config) {
         let QueuePath::Private { name: queue, .. } = &route.from.queue else { return };
         let own = &config.queue_manager;
         let msmq = MsmqEndpoint {
             queue: queue.clone(),
-            machine: options.machine_of(&route.name, &own.name).to_owned(),
-            is_transactional: match options.pull(&route.name) {
+            machine: route.addressed_machine(&own.name).to_owned(),
+            is_transactional: match route.from.pull.as_ref() {
                 Some(source) => source.is_transactional,
                 None => Some(route.from.announced != Accepts::NonTransactional),
             },
@@ -140,12 +140,12 @@ impl EndpointTable {
         let broker = BrokerEndpoint { exchange: route.to.exchange.clone(), key: route.fixed_key() };
         let endpoints = self.of_mut(&route.to.connector);
         endpoints.join(&msmq, &broker);
-        if let Some(source) = options.pull(&route.name) {
+        if let Some(source) = route.from.pull.as_ref() {
             // The endpoint keeps its address on the Windows machine.
             for machine in [&source.machine.name, &source.machine.host] {
                 endpoints.spell(queue, machine, &broker);
             }
-        } else if options.foreign.of_route(&route.name).is_none() {
+        } else if route.from.computer.is_none() {
             own.accept_as.iter().for_each(|machine| endpoints.spell(queue, machine, &broker));
         }
     }

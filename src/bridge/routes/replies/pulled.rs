@@ -4,10 +4,10 @@ use std::collections::HashMap;
 
 use msmq::wire::FormatName;
 
-use crate::config::machines::PullSource;
-use crate::config::queue_name::{identity, is_destination};
-use crate::config::reply_to::find_target;
-use crate::config::{Brokers, Config, Options};
+use crate::config::main_file::machines::PullSource;
+use crate::config::names::queue_name::{identity, is_destination};
+use crate::config::names::reply_to::find_target;
+use crate::config::{Brokers, Config};
 
 /// A queue that a service can reply to, and that a route pulls from.
 #[derive(Debug)]
@@ -41,10 +41,10 @@ pub(crate) struct PulledQueues {
 }
 
 impl PulledQueues {
-    pub(super) fn new(config: &Config, options: &Options) -> Self {
+    pub(super) fn new(config: &Config) -> Self {
         let mut queues = Self { brokers: Brokers::of(config), ..Self::default() };
         for route in config.routes.iter().filter(|route| is_destination(&route.from.queue)) {
-            let Some(source) = options.pull(&route.name) else { continue };
+            let Some(source) = route.from.pull.as_ref() else { continue };
             let (index, is_by_reply_to) = (queues.all.len(), route.to.routing_key.is_reply_to());
             queues.by_path.entry(identity(&source.queue.queue)).or_default().push(index);
             if is_by_reply_to {

@@ -7,7 +7,6 @@ use test_support::wait::until;
 
 use super::*;
 use crate::bridge::services::peers::fake_dns::{self, Answer};
-use crate::config::Options;
 use crate::harness::orders_route::ORDERS;
 use crate::harness::pulled_orders::{pulling, windows};
 use crate::harness::setup::{Setup, route};
@@ -15,14 +14,10 @@ use crate::harness::transactional_receiver::{header, put};
 
 const QUEUE: &str = r"DIRECT=OS:win01\private$\q";
 
-fn settings(setup: &Setup) -> (Config, Options) {
-    Settings::load(&setup.config(), |_| None).unwrap().split()
-}
-
 async fn reload(bridge: &Bridge, setup: &Setup) {
-    let (config, options) = settings(setup);
+    let config = crate::config::load(&setup.config(), |_| None).unwrap();
     let input = ReloadInput { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
-    let plan = bridge.refit().plan_with(input, &options).await.unwrap();
+    let plan = bridge.refit().plan(input).await.unwrap();
     assert!(bridge.refit().carry_out(plan).await.unwrap().routes.is_empty());
     // Lets the lookups run.
     tokio::task::yield_now().await;

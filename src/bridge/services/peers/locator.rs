@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::resolve;
 use super::return_addresses::ReturnAddresses;
-use crate::config::{Addresses, Options};
+use crate::config::{Addresses, Config};
 use crate::directory::registration::computer_name;
 use crate::directory::{Directory, Host, Machine, MachineAddress, PathName, Unavailable, optional_machine};
 
@@ -115,19 +115,19 @@ impl Locator {
     }
 
     /// Sets the `[addresses]` table from a configuration.
-    pub(crate) fn with_addresses(self, options: &Options) -> Self {
-        self.set_addresses(options);
+    pub(crate) fn with_addresses(self, config: &Config) -> Self {
+        self.set_addresses(config);
         self
     }
 
     /// Replaces `[addresses]` and the pulled machines, for all clones.
-    pub(crate) fn set_addresses(&self, options: &Options) {
-        let machines = options.pulling_routes().map(|(_, source)| &source.machine);
+    pub(crate) fn set_addresses(&self, config: &Config) {
+        let machines = config.pulling_routes().map(|(_, source)| &source.machine);
         let pulled: BTreeMap<_, _> = machines.map(|it| (it.name.to_lowercase(), it.host.clone())).collect();
         self.configured.send_if_modified(|current| {
-            let is_new = current.addresses != options.addresses || current.pulled != pulled;
+            let is_new = current.addresses != config.addresses || current.pulled != pulled;
             if is_new {
-                current.addresses.clone_from(&options.addresses);
+                current.addresses.clone_from(&config.addresses);
                 current.pulled = pulled;
                 current.version = current.version.wrapping_add(1);
             }

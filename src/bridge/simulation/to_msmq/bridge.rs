@@ -25,13 +25,12 @@ use super::{Fault, QUEUES, Scenario, Unsendable, World};
 use crate::bridge::to_msmq::consuming::gate::History;
 use crate::bridge::tracking::deliveries::tracker::{Action, DeliveryTracker, SendOutcome};
 use crate::bridge::tracking::ids::ordinals::ids_to_skip;
-use crate::config::{ReturnOptions, ReturnRoute, Settings};
+use crate::config::ReturnRoute;
 use crate::store::{DeliveryUpdate, QueueId, RowKey};
 
 #[derive(Clone)]
 pub(super) struct Route {
     config: ReturnRoute,
-    options: ReturnOptions,
     /// As `mqbridge check --json` prints it.
     pub(super) promise: serde_json::Value,
 }
@@ -55,11 +54,9 @@ pub(super) fn routes(scenario: Scenario) -> Routes {
         );
         std::fs::write(folder.path().join(format!("routes/r{queue}.toml")), route).unwrap();
     }
-    let settings = Settings::load(&main, |_| None).unwrap();
-    let promises: Vec<_> = settings.promises().map(|(_, promise)| serde_json::to_value(promise).unwrap()).collect();
-    let (config, options) = settings.split();
-    let route =
-        |(config, promise): (ReturnRoute, _)| Route { options: options.return_route(&config.name), config, promise };
+    let config = crate::config::load(&main, |_| None).unwrap();
+    let promises: Vec<_> = config.promises().map(|(_, promise)| serde_json::to_value(promise).unwrap()).collect();
+    let route = |(config, promise): (ReturnRoute, _)| Route { config, promise };
     config.return_routes.into_iter().zip(promises).map(route).collect()
 }
 

@@ -227,10 +227,10 @@ impl ConsumerTask {
             channel: ChannelOptions {
                 source: self.fingerprinter.source(),
                 former_source: self.fingerprinter.former_source(),
-                settle_after: self.route.settle_after(),
+                settle_after: self.route.config.settle_after(),
                 prefetch: from.prefetch,
                 has_round_trips,
-                is_shared: self.route.ledger().is_some(),
+                is_shared: self.route.config.from.ledger.is_some(),
             },
             blocked_timeout: from.settle_after,
             drain_timeout: self.shutdown_timeout.min(MAX_ACK_DELAY),
@@ -240,7 +240,7 @@ impl ConsumerTask {
 
     /// The destination, if the route consumes only while it is reachable.
     fn required_destination(&self) -> Option<&FormatName> {
-        match (&self.route.config.to.queue, self.route.acknowledge()) {
+        match (&self.route.config.to.queue, self.route.config.from.acknowledge) {
             (Destination::Fixed(name), Acknowledge::Confirmed) => Some(name),
             _ => None,
         }

@@ -38,7 +38,7 @@ use crate::bridge::translate::{
     Translated, TranslationContext, Unsendable, check_mode, for_windows, is_signed, pulled_from, returned,
     without_copied_response_queue,
 };
-use crate::config::machines::split_origin;
+use crate::config::main_file::machines::split_origin;
 use crate::config::{BodyPolicy, Destination, Protection};
 use crate::store::QueueId;
 
@@ -224,7 +224,7 @@ impl Preparer {
     ) -> Result<(Box<UserMessage>, Frame), ProtectError> {
         let protection = self.route.config.protection;
         let (message, signature) =
-            self.parts.protector.seal(message, destination, protection, self.route.signing()).await?;
+            self.parts.protector.seal(message, destination, protection, self.route.config.signing).await?;
         let packet = Frame::new(&message, signature, &self.route)?;
         self.check_size(packet.size())?;
         Ok((message, packet))
@@ -264,7 +264,7 @@ impl Preparer {
     ) -> Result<(Option<IncomingMessage>, Option<String>), ProtectError> {
         let is_secret =
             was_encrypted || matches!(self.route.config.protection, Protection::Own { encrypt: Some(_), .. });
-        let policy = self.route.body_writing().policy(&self.route.config.to);
+        let policy = self.route.config.to.body.policy;
         match (for_windows(incoming, &self.route, &self.parts.services.cpu_pool).await, policy) {
             (Ok(converted), _) => Ok((converted, None)),
             (Err(error), BodyPolicy::Pass) => Ok((None, Some(error.reason(is_secret)))),
@@ -287,7 +287,7 @@ impl Preparer {
         message: &UserMessage,
         destination: &FormatName,
     ) -> bool {
-        if !self.route.keeps_message_id() {
+        if !self.route.config.to.keep_message_id {
             return false;
         }
         // Without the tracker, a new id is the safe choice, unless it would invalidate a signature.

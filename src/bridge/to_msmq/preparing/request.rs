@@ -12,7 +12,7 @@ use crate::bridge::services::guid_ids::GuidId;
 use crate::bridge::tracking::queues::outgoing::{NO_CALLED_ADDRESS, QueuePurpose};
 use crate::bridge::tracking::requests::PendingRequest;
 use crate::bridge::translate::{ReplyAddress, frameworks, is_correlated_by_own_id, is_signed};
-use crate::config::reply_to::names_exchange_or_topic;
+use crate::config::names::reply_to::names_exchange_or_topic;
 use crate::config::{Destination, Protection, ResponseQueue};
 use crate::store::Requester;
 
@@ -53,13 +53,13 @@ impl Preparer {
         message: &mut UserMessage,
         unique: MessageId,
     ) -> Result<Option<PendingRequest>, ReplyError> {
-        let (config, options) = (&self.route.config, self.route.replies());
+        let (config, options) = (&self.route.config, &self.route.config.to.replies);
         let Some(address) = ReplyAddress::of(incoming, &config.from.queue, destination) else {
             return self.track_correlation(incoming, message, unique);
         };
         // A framework correlates by its own headers, and puts a reply address on every message.
         if config.to.pack.is_some() {
-            let is_handled = self.route.translates_addresses()
+            let is_handled = self.route.config.to.translate_addresses
                 || options.response_queue == ResponseQueue::None
                 || message.response_queue().is_some()
                 || frameworks::has_reply_address(&incoming.headers);
@@ -117,7 +117,7 @@ impl Preparer {
         message: &mut UserMessage,
         unique: MessageId,
     ) -> Result<Option<PendingRequest>, ReplyError> {
-        let ResponseQueue::Named(queue) = &self.route.replies().response_queue else { return Ok(None) };
+        let ResponseQueue::Named(queue) = &self.route.config.to.replies.response_queue else { return Ok(None) };
         let Some(route) = self.reply_route(queue).filter(|route| !route.is_by_reply_to) else { return Ok(None) };
         if self.route.config.protection == Protection::Transparent && is_signed(incoming) {
             return Err(ReplyError::Signed);
@@ -168,7 +168,8 @@ impl Preparer {
         if let Some(Value::Text(name)) = incoming.headers.get(Requester::ID_TYPE_HEADER) {
             requester = requester.with_id_type(name);
         }
-        let expires = self.parts.services.clock.unix_now().saturating_add(self.route.replies().timeout.as_secs());
+        let expires =
+            self.parts.services.clock.unix_now().saturating_add(self.route.config.to.replies.timeout.as_secs());
         // A reply goes to a response queue, or has the id of another queue manager's message. A GUID has no ordinal.
         let request = MessageId::from_wire(message.properties.correlation_id);
         let is_reply = self.route.config.to.queue == Destination::ReplyTo

@@ -57,7 +57,7 @@ impl Preparer {
         }
         // A receiver reports only the refusal of a transaction. The one version that can still be valid, 1.0, does not
         // cover this flag.
-        if self.route.journals_at_risk() && message.transaction().is_none() {
+        if self.route.config.to.journals_at_risk && message.transaction().is_none() {
             message.user.flags |= UserHeader::POSITIVE_SOURCE_JOURNAL;
         }
         Ok(Some(reason))

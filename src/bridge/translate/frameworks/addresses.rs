@@ -8,7 +8,7 @@ use super::dialect::{Dialect, keys};
 use super::{FrameworkHeaders, body_fields};
 use crate::bridge::routes::replies::endpoints::{BrokerNaming, Endpoints, MsmqEndpoint};
 use crate::config::Framework;
-use crate::config::queue_name::check_destination;
+use crate::config::names::queue_name::check_destination;
 
 /// The header with the queue that a message failed in, where a retry is sent.
 const FAILED_QUEUE: &str = "NServiceBus.FailedQ";

@@ -77,7 +77,7 @@ pub(in crate::bridge::translate) fn unpack(
     };
     let mut found = as_published(framework, found, message.properties.app_specific);
     let dialect = Dialect::of(framework, &found, None);
-    if route.translates_addresses() {
+    if route.config.to.translate_addresses {
         let replies = route.replies.now();
         let translator = AddressTranslator {
             endpoints: replies.endpoints().of(&route.config.to.connector),

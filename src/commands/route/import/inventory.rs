@@ -7,8 +7,8 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use crate::commands::files;
-use crate::config::file_error::FileError;
-use crate::config::files::read_bytes;
+use crate::config::reading::file_error::FileError;
+use crate::config::reading::files::read_bytes;
 
 /// Why an inventory file is unusable. The messages are worded to follow the file's name.
 #[derive(Debug, thiserror::Error)]

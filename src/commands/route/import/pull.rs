@@ -7,8 +7,8 @@ use serde::Serialize;
 use super::checklist::ChecklistStep;
 use super::inventory::{Inventory, Privacy, Queue};
 use super::route_file::{RouteFileError, RouteFileText, from_queue, slug};
-use crate::config::machine_address::is_host_name;
-use crate::config::machines::queue::parse_path;
+use crate::config::main_file::machines::queue::parse_path;
+use crate::config::names::machine_address::is_host_name;
 use crate::telemetry::text::counted;
 
 /// The section `[machines.NAME]` that the routes need.

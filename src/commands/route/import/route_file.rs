@@ -6,10 +6,10 @@ use icu_normalizer::DecomposingNormalizerBorrowed;
 use msmq::wire::{NotASid, Sid};
 
 use super::inventory::{AccessEntry, Privacy, Queue};
-use crate::config::machines::queue::PulledQueueError;
-use crate::config::problem::Escaped;
-use crate::config::queue_name::{check_name, parse_local};
-use crate::config::queue_name_error::QueueNameError;
+use crate::config::main_file::machines::queue::PulledQueueError;
+use crate::config::names::queue_name::{check_name, parse_local};
+use crate::config::names::queue_name_error::QueueNameError;
+use crate::config::reading::problem::Escaped;
 
 /// Why a queue of the inventory can't have a route.
 #[derive(Debug, thiserror::Error)]

@@ -19,7 +19,7 @@ use crate::commands::output::CommandOutput;
 use crate::commands::problem_report::{QueueReport, ReportArgs};
 use crate::commands::progress::Progress;
 use crate::commands::pulling_route::{RemoteTarget, TargetError, probe_of};
-use crate::config::{Secret, Settings};
+use crate::config::{Config, Secret};
 use crate::daemon::configuration::read_for;
 use crate::directory::file::Snapshot;
 
@@ -74,7 +74,7 @@ impl RehearseArgs {
 
     async fn rehearse(
         &self,
-        config: Settings,
+        config: Config,
         snapshot: Option<Snapshot>,
         context: &mut CommandContext<'_>,
     ) -> Result<Exit, RehearseError> {
@@ -82,7 +82,7 @@ impl RehearseArgs {
         let (probe, clock, trace) = (probe_of(&config), Clock::start(), RemoteTrace::default());
         let directory = directory_of(&config, snapshot, clock);
         // No sender addresses a pulling route, so neither the bridge's GUID nor its queue numbers matter.
-        let explainer = Explainer::with_settings(config, Guid::NULL, &StoredNames::default(), directory, clock).await?;
+        let explainer = Explainer::new(config, Guid::NULL, &StoredNames::default(), directory, clock).await?;
         let no_route = || TargetError::NoRoute { name: target.route.clone(), hint: String::new() };
         let mut rehearsal = explainer.rehearsal(&target.route).ok_or_else(no_route)?;
         let mut interrupt = signal(SignalKind::interrupt())?;

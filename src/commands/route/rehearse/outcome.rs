@@ -9,7 +9,7 @@ use crate::bridge::{
 };
 use crate::commands::output::write_escaped;
 use crate::commands::pulling_route::RemoteTarget;
-use crate::config::queue_name::is_destination;
+use crate::config::names::queue_name::is_destination;
 use crate::telemetry::text::{counted, span};
 
 /// How many groups of a breakdown the text lists. The JSON has all.

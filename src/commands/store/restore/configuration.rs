@@ -8,7 +8,8 @@ use super::files::{CreatedFiles, has_contents, is_present, remove};
 use crate::commands::store::StoreCommandError;
 use crate::commands::store::archive::{BackupOrigin, FileOwner, Member, MemberLocation, digest};
 use crate::config::USUAL_DIRECTORY;
-use crate::config::files::{MAX_FILE_SIZE, read_bytes, route_files};
+use crate::config::reading::files::{MAX_FILE_SIZE, read_bytes};
+use crate::config::reading::route_files;
 use crate::daemon::RESTORING;
 
 /// The SHA-256 of each version of `packaging/debian/mqbridge.toml` that has been released.
@@ -83,7 +84,7 @@ impl<'a> BackupConfig<'a> {
         let folders = routes.filter_map(Path::parent).filter(|folder| Some(*folder) != self.main.parent());
         let mut found = Vec::new();
         for folder in folders.chain([default.as_path()]).collect::<BTreeSet<_>>() {
-            match route_files(folder) {
+            match route_files::list(folder) {
                 Ok(files) => found.extend(files.routes),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => return Err(StoreCommandError::of("read", folder)(error)),

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::commands::store::StoreCommandError;
 use crate::commands::store::archive::FileOwner;
-use crate::config::files::read_bytes;
+use crate::config::reading::files::read_bytes;
 use crate::daemon::RESTORING;
 
 /// The files and directories that a restore has created. Dropping it removes them.

@@ -4,9 +4,10 @@ use std::sync::LazyLock;
 
 use msmq_bodies::{
     BodyDecodeError, BodyFormat, Charset, CodePage, EncodedBody, JsonShape, Lists, OutputFormat, ReadOptions, Schema,
-    SchemaMismatch, TargetFormat, WcfOptions, WriteFormat, WriteOptions, is_xml, read, read_with, transcode,
-    write_with,
+    SchemaMismatch, WcfOptions, WriteFormat, WriteOptions, decode_body, encode_body, is_xml, transcode,
 };
+
+use crate::bodies::read;
 
 /// An entry of each form, with the names that the corpus uses.
 const LISTS: [&str; 5] = ["Stops/string", "Lines/Line", "Order/Tags/string", "Parcel/Line[]", "v[]"];
@@ -151,15 +152,15 @@ fn reading(body: &[u8], body_type: u32, code_page: CodePage) {
         if has_settings {
             (options.lists, options.code_page) = (lists(), Some(code_page));
         }
-        let message = match read_with(body, body_type, wanted, &options) {
+        let message = match decode_body(body, body_type, wanted, &options) {
             Ok(message) => message,
             Err(why) => {
                 assert!(why.to_string().len() < 2000, "a reason fits into a header");
                 continue;
             }
         };
-        assert!(message.soap_action.is_none_or(|action| action.len() <= 1024), "an action fits into a header");
-        let decoded = message.decoded;
+        assert!(message.soap_action.as_ref().is_none_or(|action| action.len() <= 1024), "an action fits into a header");
+        let decoded = message;
         let text = str::from_utf8(&decoded.body).expect("UTF-8");
         let growth = if decoded.form == Some(BodyFormat::Wcf) { 32 } else { 16 };
         assert!(text.len() <= growth * body.len() + (1 << 20));
@@ -208,7 +209,7 @@ fn assert_readable(body: &[u8], wanted: OutputFormat) {
 }
 
 fn written(body: &[u8], options: &WriteOptions) -> Option<EncodedBody> {
-    let result = write_with(body, "text/plain", options);
+    let result = encode_body(body, "text/plain", options);
     match &result {
         Ok(written) => assert!(written.body.len() <= 16 * body.len() + (1 << 20)),
         Err(why) => assert!(why.to_string().len() < 2000, "a reason fits into a line of the log"),
@@ -225,17 +226,13 @@ fn bare_text(body: &[u8]) -> Option<&str> {
 
 /// Returns the string that a body holds.
 fn string_in(body: &[u8], body_type: u32, options: &ReadOptions) -> String {
-    let message = read_with(body, body_type, OutputFormat::Json, options).expect("our own string");
-    serde_json::from_slice(&message.decoded.body).expect("a JSON string")
+    let message = decode_body(body, body_type, OutputFormat::Json, options).expect("our own string");
+    serde_json::from_slice(&message.body).expect("a JSON string")
 }
 
 fn strings(body: &[u8]) {
-    for format in [
-        WriteFormat::Basic(TargetFormat::ActiveXString),
-        WriteFormat::Basic(TargetFormat::XmlString),
-        WriteFormat::BinaryString,
-    ] {
-        let is_activex = format == WriteFormat::Basic(TargetFormat::ActiveXString);
+    for format in [WriteFormat::ActiveXString, WriteFormat::XmlString, WriteFormat::BinaryString] {
+        let is_activex = format == WriteFormat::ActiveXString;
         let written = written(body, &WriteOptions::new(format));
         let text = if is_activex {
             // In UTF-16, these two letters have the bytes of `<?xm`.
@@ -260,7 +257,7 @@ fn documents(body: &[u8]) {
         (call.session, call.keep_order) = (session, session);
         WriteFormat::Wcf(call)
     };
-    let xml = || WriteFormat::Basic(TargetFormat::Xml);
+    let xml = || WriteFormat::Xml;
     // A body that has the format may exceed what the bridge itself can read.
     let is_passed =
         |written: &EncodedBody| written.body == body || written.content_type.contains("xml") && is_xml(body);

@@ -1,7 +1,8 @@
 //! The encoding of text from MSMQ, and the bytes around it.
 
+use msmq_bodies::BodyFormat;
 use msmq_bodies::OutputFormat::{Json, Text};
-use msmq_bodies::{BodyFormat, read};
+use test_support::bodies::read;
 use test_support::body_encoders::utf16;
 
 use super::utf16_big_endian;

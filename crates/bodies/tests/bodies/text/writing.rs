@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use msmq_bodies::{Charset, CharsetError, TargetFormat, WriteFormat, WriteOptions, transcode, write_with};
+use msmq_bodies::{Charset, CharsetError, WriteFormat, WriteOptions, encode_body, transcode};
 use test_support::body_encoders::utf16;
 
 use super::utf16_big_endian;
@@ -17,9 +17,9 @@ fn declared(content_type: &str, content_encoding: &str) -> Result<Option<&'stati
 }
 
 fn activex_string(body: &[u8], content_encoding: &str) -> Result<Vec<u8>, String> {
-    let mut options = WriteOptions::new(WriteFormat::Basic(TargetFormat::ActiveXString));
+    let mut options = WriteOptions::new(WriteFormat::ActiveXString);
     options.content_encoding = Some(content_encoding.to_owned());
-    write_with(body, "text/plain", &options).map(|written| written.body).map_err(|why| why.to_string())
+    encode_body(body, "text/plain", &options).map(|written| written.body).map_err(|why| why.to_string())
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Calls for a WCF service, as the endpoints of a `ServiceHost` dispatch them.
 
-use msmq_bodies::{OutputFormat, read};
+use msmq_bodies::OutputFormat;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
+use test_support::bodies::read;
 
 use crate::common::wcf_calls::{PING, call_with, envelope, order};
 use crate::common::writing::assert_refused;

@@ -4,7 +4,8 @@ mod lists;
 mod stable;
 mod white_space;
 
-use msmq_bodies::{OutputFormat, TargetFormat, read, write};
+use msmq_bodies::{OutputFormat, WriteFormat};
+use test_support::bodies::{read, write};
 use test_support::body_encoders::utf16;
 
 use crate::common::{assert_unread, converted};
@@ -23,10 +24,7 @@ fn json_survives_a_round_trip_through_xml() {
         assert_eq!(converted(xml.as_bytes(), 0, OutputFormat::Json), json);
         // A null member is not written, because `XmlSerializer` cannot read an empty number.
         let expected = json.replace(r#","c":null"#, "").replace(r#""b":null,"#, "");
-        assert_eq!(
-            converted(&write(json.as_bytes(), TargetFormat::Xml).unwrap().body, 0, OutputFormat::Json),
-            expected
-        );
+        assert_eq!(converted(&write(json.as_bytes(), WriteFormat::Xml).unwrap().body, 0, OutputFormat::Json), expected);
     }
 }
 
@@ -64,7 +62,7 @@ fn json_without_a_form_in_xml_is_refused_briefly() {
         (&("[".repeat(100_000) + &"]".repeat(100_000)), "deep"),
         (&format!("{{\"a\":{{\"{}\":[{}1]}}}}", "b".repeat(10_000), "1,".repeat(10_000)), "larger than"),
     ] {
-        let why = write(json.as_bytes(), TargetFormat::Xml).expect_err(because).to_string();
+        let why = write(json.as_bytes(), WriteFormat::Xml).expect_err(because).to_string();
         assert!(why.contains(because) && why.len() < 300, "{why}");
     }
 }

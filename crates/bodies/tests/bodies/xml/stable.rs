@@ -1,6 +1,6 @@
 //! The stable shape, without named lists.
 
-use msmq_bodies::{BodyDecodeError, JsonShape, OutputFormat, read_with};
+use msmq_bodies::{BodyDecodeError, JsonShape, OutputFormat, decode_body};
 use serde_json::json;
 use test_support::body_encoders::datagram;
 
@@ -60,7 +60,7 @@ fn references_and_namespaces_cannot_multiply_the_work() {
         (format!("<b {}/>", declarations.collect::<Vec<_>>().join(" ")), "too many namespaces"),
     ] {
         let xml = format!("<r {NAMESPACES}>{content}</r>");
-        let read = read_with(xml.as_bytes(), 0, OutputFormat::Json, &options(JsonShape::Stable, &[]));
+        let read = decode_body(xml.as_bytes(), 0, OutputFormat::Json, &options(JsonShape::Stable, &[]));
         assert!(matches!(&read, Err(BodyDecodeError::Excessive(why)) if why.contains(because)), "{because}");
     }
 }

@@ -11,8 +11,9 @@ use std::sync::OnceLock;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use msmq_bodies::JsonShape::{Literal, Stable};
-use msmq_bodies::{JsonShape, OutputFormat, WriteFormat, WriteOptions, read, write_with};
+use msmq_bodies::{JsonShape, OutputFormat, WriteFormat, WriteOptions, encode_body};
 use tempfile::TempDir;
+use test_support::bodies::read;
 use testkit::Mono;
 
 use crate::common::binary::json;
@@ -124,7 +125,8 @@ fn mono_reads_a_string_and_writes_the_same_bytes() {
     let long = [127, 128, 16_383, 16_384, (1 << 21) - 1, 1 << 21].map(|length| "a".repeat(length));
     let texts: Vec<_> = ["", "Zoë 世界 𝄞", " a\r\n\0b "].into_iter().chain(long.iter().map(String::as_str)).collect();
     let write = |text: &&str| {
-        let written = write_with(text.as_bytes(), "text/plain", &WriteOptions::new(WriteFormat::BinaryString)).unwrap();
+        let written =
+            encode_body(text.as_bytes(), "text/plain", &WriteOptions::new(WriteFormat::BinaryString)).unwrap();
         assert_eq!(written.body_type, 768);
         assert!(converted(&written.body, 768, OutputFormat::Text) == *text);
         BASE64_STANDARD.encode(written.body)

@@ -2,7 +2,8 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use msmq_bodies::{JsonShape, OutputFormat, ReadOptions, WcfOptions, WriteFormat, read, read_with};
+use msmq_bodies::{JsonShape, OutputFormat, ReadOptions, WcfOptions, WriteFormat, decode_body};
+use test_support::bodies::read;
 use test_support::body_encoders::datagram;
 
 use super::{assert_received, received};
@@ -168,7 +169,7 @@ fn what_is_read_from_a_client_writes_back_to_the_same_call() {
     let Some(answers) = received(&[("client", &[])]) else { return };
     let sent = datagram(7, &BASE64_STANDARD.decode(&answers[0]).expect(&answers[0]));
     let text = |wanted, options: &ReadOptions| {
-        String::from_utf8(read_with(&sent, 0, wanted, options).unwrap().decoded.body.into()).unwrap()
+        String::from_utf8(decode_body(&sent, 0, wanted, options).unwrap().body.into()).unwrap()
     };
     let mut stable = ReadOptions::default();
     (stable.shape, stable.lists) = (JsonShape::Stable, lists(&LISTS));

@@ -1,6 +1,7 @@
 //! What `XmlMessageFormatter` reads from the XML that is written.
 
-use msmq_bodies::{TargetFormat, write};
+use msmq_bodies::WriteFormat;
+use test_support::bodies::write;
 
 use super::assert_received;
 use crate::common::writing::{LISTS, XML, written};
@@ -62,7 +63,7 @@ fn numbers_suit_every_type_that_can_hold_them() {
         (r#""Text":"7.0","Int":-0.0"#, "{Text='7.0'}"),
     ];
     assert_members("Values", &[], &cases);
-    assert!(write(br#"{"a":1e999999}"#, TargetFormat::Xml).unwrap().body.ends_with(b"<a>1e999999</a>"));
+    assert!(write(br#"{"a":1e999999}"#, WriteFormat::Xml).unwrap().body.ends_with(b"<a>1e999999</a>"));
 }
 
 #[test]
@@ -98,7 +99,7 @@ fn strings_and_names_arrive_unchanged() {
     ];
     assert_members("Values", &[], &cases);
     assert_received(&[
-        ("System.String", write(b" \n", TargetFormat::XmlString).unwrap().body, r"' \10'"),
+        ("System.String", write(b" \n", WriteFormat::XmlString).unwrap().body, r"' \10'"),
         ("framework", written(r#"{"Values":{"Text":"\u000b\u0000"}}"#, XML, &[]).unwrap(), r"{Text='\11\0'}"),
     ]);
 }

@@ -22,7 +22,7 @@ use crate::bridge::services::route_state::RouteState;
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::services::{fairness, tap};
 use crate::bridge::tracking::queues::removals::Gathering;
-use crate::config::{FailureDestination, UnroutablePolicy};
+use crate::config::{FailureDestination, Unroutable};
 use crate::store::{Position, StoreError};
 use crate::telemetry::millis;
 
@@ -130,7 +130,7 @@ impl<'a> ForwarderDriver<'a> {
         fault.edit(|it| {
             let first = it.remedy.as_deref().unwrap_or("correct that in the broker");
             it.remedy = Some(format!("{first}, or set message {id} aside: {command}"));
-            if self.route.config.fails_unbound_keys() {
+            if self.route.config.unroutable == Unroutable::RetryUntilOthersPass {
                 it.effect = Some("messages wait until one has a key that the broker takes".to_owned());
             }
         })
@@ -147,7 +147,7 @@ impl<'a> ForwarderDriver<'a> {
     /// If a message can be neither published nor set aside, it stays in the queue with those behind it.
     async fn publish(&mut self, messages: Vec<QueuedMessage<DecodedMessage>>) {
         let (route, services) = (self.route, self.services);
-        if route.options.declare {
+        if route.config.declare {
             // The connector looks again whenever it reopens a channel, which the forwarder does not always see.
             route.keeps_expired.store(self.connector.keeps_expired(&route.config.name), Ordering::Relaxed);
         }
@@ -166,7 +166,7 @@ impl<'a> ForwarderDriver<'a> {
             };
             match prepared {
                 Ok((message, ticket)) => {
-                    if route.amqp_properties().has_guid_ids {
+                    if route.config.to.properties.has_guid_ids {
                         services.guid_senders.remember(ticket.id.source).await;
                     }
                     tracing::debug!(
@@ -343,10 +343,8 @@ impl<'a> ForwarderDriver<'a> {
     }
 
     fn refusal(&self, ticket: PublishTicket, error: &DeliveryError) -> (UndeliverableMessage, &'a FailureDestination) {
-        let (class, place) = match (error, self.route.unroutable()) {
-            (DeliveryError::Unroutable { .. }, UnroutablePolicy::SetAside(place)) => {
-                (MessageClass::NACK_BAD_DST_Q, place)
-            }
+        let (class, place) = match (error, &self.route.config.unroutable) {
+            (DeliveryError::Unroutable { .. }, Unroutable::SetAside(place)) => (MessageClass::NACK_BAD_DST_Q, place),
             (DeliveryError::Unroutable { .. }, _) => (MessageClass::NACK_BAD_DST_Q, &self.route.config.refused),
             _ => (MessageClass::NACK_RECEIVE_REJECTED, &self.route.config.refused),
         };

@@ -13,7 +13,6 @@ use crate::bridge::routes::{RouteServices, RouteTable};
 use crate::bridge::security_checks::{NotAdmitted, SecurityChecker, SessionLiveness};
 use crate::bridge::services::peers::locator::Locator;
 use crate::bridge::services::peers::return_addresses::ReturnAddresses;
-use crate::config::Options;
 use crate::harness::setup::{Builder, inward};
 use crate::security::{BodyEncryptionKey, Cipher, Keyring, PrivateKey, Provider, SendKeyCache};
 use crate::store::{Store, StoreOptions};
@@ -24,15 +23,15 @@ async fn route_with(key: &PrivateKey, folder: &std::path::Path) -> DryRun {
     let config = crate::config::load(&folder.join("mqbridge.toml"), |_| None).unwrap();
     let limits = StoreOptions { quota: 1 << 20, history_lifetime: Duration::from_mins(1), history_rows: 1 };
     let store = Store::open(&folder.join("store.redb"), limits).unwrap();
-    let (options, clock) = (Options::default(), Clock::start());
-    let decryptor = BodyDecryptor::from_config(&config, &options, Keyring::new(key), clock);
+    let clock = Clock::start();
+    let decryptor = BodyDecryptor::from_config(&config, Keyring::new(key), clock);
     let cpu_pool = decryptor.cpu_pool();
     let locator = Locator::new(None, ReturnAddresses::load(&store).unwrap());
     let send_keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime);
     let protector = MessageProtector::new(Guid::NULL, None, locator, send_keys, cpu_pool.clone(), clock);
-    let own_queues = OwnQueues::from_config(&config, &options);
+    let own_queues = OwnQueues::from_config(&config);
     let services = RouteServices::from_config(&config, &own_queues, Guid::NULL, &store, &decryptor, &protector).await;
-    let routes = RouteTable::build(config.routes, &services, &BTreeMap::new(), &RouteTable::default(), |_| false);
+    let routes = RouteTable::build(&config, &services, &BTreeMap::new(), &RouteTable::default(), |_| false);
     let checker = SecurityChecker::new(None, cpu_pool.clone(), clock, Arc::default());
     let (route, admission) = (routes.unwrap().entries()[0].clone(), LateAdmission { checker, max_message: u32::MAX });
     DryRun { route, admission, requests: Requests::empty(), cpu_pool, clock }

@@ -12,8 +12,8 @@ use crate::bridge::operator::queue_admin::{QueueAdmin, QueueError};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored_packet::StoredPacket;
-use crate::config::machines::local_queue_of;
-use crate::config::queue_name::{folded, is_same_name};
+use crate::config::main_file::machines::local_queue_of;
+use crate::config::names::queue_name::{folded, is_same_name};
 use crate::store::SetAside;
 
 impl QueueAdmin {

@@ -16,7 +16,7 @@ use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::queue_names::REFUSED;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::bridge::tracking::queues::outgoing::NO_CALLED_ADDRESS;
-use crate::config::queue_name::is_same_name;
+use crate::config::names::queue_name::is_same_name;
 use crate::store::{Change, Requeue, StoredMessage};
 use crate::telemetry::text::shell_quoted;
 

@@ -17,7 +17,7 @@ use crate::bridge::tracking::ids::renumbering::renumber;
 use crate::bridge::tracking::queues::outgoing::Retention;
 use crate::bridge::translate::encode;
 use crate::config::Destination;
-use crate::config::queue_name::is_same_name;
+use crate::config::names::queue_name::is_same_name;
 use crate::protected_packet::{ProtectedPacket, RequiredProtection};
 use crate::store::{Change, NewMessage, ProtectedRow, QueueId, Requeue};
 
@@ -78,7 +78,12 @@ impl QueueAdmin {
                 readdress(&mut message, &former, destination).map_err(MoveRefusal::Other)?;
             }
         }
-        match self.preparer_parts.protector.seal(Box::new(message), destination, protection, route.signing()).await? {
+        match self
+            .preparer_parts
+            .protector
+            .seal(Box::new(message), destination, protection, route.config.signing)
+            .await?
+        {
             (message, Some(signature)) => Ok(signature.complete(*message).await?),
             (message, None) => Ok(*message),
         }

@@ -19,7 +19,7 @@ use crate::bridge::to_msmq::preparing::Preparer;
 use crate::bridge::tracking::queues::outgoing::QueuePurpose;
 use crate::bridge::translate::{JournalCopy, make_transactional};
 use crate::config::Delivery;
-use crate::config::queue_name::{check_destination, is_same_name};
+use crate::config::names::queue_name::{check_destination, is_same_name};
 
 impl QueueAdmin {
     /// Plans for a message that is moved to a route to MSMQ. `is_meant` if it is that route's, or was selected by route.

@@ -31,7 +31,7 @@ use super::{BridgeView, RouteModes};
 use crate::bridge::encryption::key_use::KeyUse;
 pub(crate) use crate::bridge::routes::redaction::Audience;
 use crate::bridge::services::balance::RouteBalance;
-use crate::config::problem::Escaped;
+use crate::config::reading::problem::Escaped;
 
 /// A problem that needs an operator's attention. Its texts are single lines without control characters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -49,7 +49,7 @@ impl BridgeView {
             Dependency::Keys => {
                 let keys: Vec<_> =
                     self.decryptor.figures().private_keys.into_iter().map(|key| key.fingerprint).collect();
-                format!("{:?}", (keys, route.map(|route| route.key_forms())))
+                format!("{:?}", (keys, route.map(|route| route.config.from.key_forms)))
             }
             // Every reload reads these again, and only the next message shows whether that helped.
             Dependency::Directory => {
@@ -59,7 +59,7 @@ impl BridgeView {
             }
             Dependency::ReturnRoute => {
                 let route = active.return_routes.iter().find(|route| route.config.name == group.route);
-                format!("{:?}", route.map(|route| (&route.config, &route.options)))
+                format!("{:?}", route.map(|route| &route.config))
             }
         };
         *group.dependency_state.get_or_insert_with(|| state.clone()) == state

@@ -22,14 +22,13 @@ use crate::bridge::to_msmq::consuming::sharing::SharingAction;
 use crate::bridge::tracking::deliveries::Fingerprinter;
 use crate::bridge::tracking::deliveries::tracker::{ChannelOptions, DeliveryTracker};
 use crate::bridge::translate::{TranslationContext, encode, to_msmq};
-use crate::config::{ReturnOptions, ReturnRoute};
+use crate::config::ReturnRoute;
 use crate::store::{DeliveryRecord, QueueId, RowKey, Stream};
 
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Intake {
     queue: QueueId,
     route: ReturnRoute,
-    options: ReturnOptions,
     fingerprinter: Fingerprinter,
     gate: RouteGate,
     /// When the process has started.
@@ -83,13 +82,13 @@ impl Submission {
 impl Intake {
     pub(super) fn new(
         queue: QueueId,
-        Route { config: route, options, .. }: Route,
+        Route { config: route, .. }: Route,
         tracker: &mut DeliveryTracker,
         disk: &Disk,
         world: &mut World,
     ) -> Self {
         let World { scenario, now, .. } = *world;
-        let fingerprinter = Fingerprinter::new(&route, options.ledger.as_deref());
+        let fingerprinter = Fingerprinter::new(&route, route.from.ledger.as_deref());
         tracker.on_route_started(fingerprinter.source(), now);
         let gate_options = GateOptions {
             source: fingerprinter.source(),
@@ -99,7 +98,6 @@ impl Intake {
         Self {
             queue,
             route,
-            options,
             fingerprinter,
             gate: RouteGate::load(queue, gate_options, disk, world),
             started_at: now,
@@ -385,7 +383,7 @@ impl Intake {
         if self.gate.gate.deadline().is_some_and(|at| io.world.now < at) {
             return;
         }
-        if self.options.ledger.is_none() {
+        if self.route.from.ledger.is_none() {
             if !self.gate.inspect(None, false, io) {
                 return;
             }
@@ -417,7 +415,7 @@ impl Intake {
             jitter: io.world.rng.random(),
         };
         let mut consumer = Consumer::new(options, sharing, io.tracker, io.world.now);
-        if self.options.ledger.is_none() {
+        if self.route.from.ledger.is_none() {
             self.open_channel(&mut consumer, io);
         }
         self.consumer = Some(consumer);
@@ -434,7 +432,7 @@ impl Intake {
         let fresh = MessageId { source: io.disk.guid, ordinal: io.disk.last_ordinal };
         let mut message = self.message(job, fresh, io);
         if message.id() != fresh
-            && !(self.options.keep_message_id && io.tracker.keep_id(job.number, message.id(), Guid::NULL))
+            && !(self.route.to.keep_message_id && io.tracker.keep_id(job.number, message.id(), Guid::NULL))
         {
             (message.user.source_queue_manager, message.user.message_id) = (fresh.source, fresh.ordinal);
         }
@@ -449,7 +447,7 @@ impl Intake {
 
     fn message(&self, job: &TranslationJob, fresh: MessageId, io: &Io<'_>) -> UserMessage {
         let acks = &FormatName::Private { machine: fresh.source, id: 1, suffix: None };
-        let world = TranslationContext { fresh, now: io.unix_now, acks, leads_to: &OwnQueues::new("bridge01", &[]) };
+        let world = TranslationContext { fresh, now: io.unix_now, acks, leads_to: &OwnQueues::default() };
         let mut message = to_msmq(&job.message, &self.route, &world).unwrap().message;
         if message.transaction().is_some() {
             (message.user.source_queue_manager, message.user.message_id) = (fresh.source, fresh.ordinal);
@@ -460,7 +458,7 @@ impl Intake {
     fn store(&self, prepared_message: PreparedMessage<Box<UserMessage>>, io: &mut Io<'_>) {
         let PreparedMessage { number, queue, ref content, .. } = prepared_message;
         let record = io.tracker.on_storing(number, queue, content.id()).unwrap();
-        let marks = OutgoingMarks { keeps_failed: self.options.keep_expired, ..OutgoingMarks::default() }.to_bits();
+        let marks = OutgoingMarks { keeps_failed: self.route.to.keep_expired, ..OutgoingMarks::default() }.to_bits();
         let stream = self.stream.clone();
         io.writes.push_back(Write::Store(Submission {
             prepared_message,

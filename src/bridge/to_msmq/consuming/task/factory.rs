@@ -30,7 +30,8 @@ pub(crate) struct ConsumerFactory {
 impl ConsumerFactory {
     /// Tells the tracker of deliveries which routes are configured from now on.
     pub(crate) fn set_routes(&self, routes: &[Arc<ReturnEntry>]) {
-        let source = |route: &Arc<ReturnEntry>| Fingerprinter::new(&route.config, route.ledger()).source();
+        let source =
+            |route: &Arc<ReturnEntry>| Fingerprinter::new(&route.config, route.config.from.ledger.as_deref()).source();
         let destination = |route: &Arc<ReturnEntry>| match &route.config.to.queue {
             Destination::Fixed(name) => Some((source(route), name.to_string().to_lowercase())),
             Destination::ReplyTo => None,
@@ -47,9 +48,9 @@ impl ConsumerFactory {
 
     pub(crate) fn task(&self, route: &Arc<ReturnEntry>, connector: Arc<dyn Connector>) -> ConsumerTask {
         let PreparerParts { services, outgoing, connections, decryptor, deliveries, .. } = &*self.parts;
-        let fingerprinter = Fingerprinter::new(&route.config, route.ledger());
+        let fingerprinter = Fingerprinter::new(&route.config, route.config.from.ledger.as_deref());
         let machines = Machines::default();
-        let ledger = route.ledger().map(|name| LedgerClient {
+        let ledger = route.config.from.ledger.as_deref().map(|name| LedgerClient {
             name: name.to_owned(),
             route: Arc::clone(route),
             fingerprinter: fingerprinter.clone(),
