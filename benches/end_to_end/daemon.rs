@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use mqbridge::bridge::StatusReport;
+use mqbridge::bridge::Status;
 use mqbridge::security::{PrivateKey, PublicKey};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -102,8 +102,8 @@ impl Bridge {
         PrivateKey::from_pem(&std::fs::read_to_string(&self.key).unwrap()).unwrap().public().clone()
     }
 
-    pub(super) async fn status(&self) -> StatusReport {
-        mqbridge::admin::socket::ask_status(&self.socket).await.unwrap()
+    pub(super) async fn status(&self) -> Status {
+        mqbridge::admin::client::ask_status(&self.socket).await.unwrap()
     }
 
     pub(super) async fn wait_until_forwarding(&self) {

@@ -8,25 +8,16 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-use super::socket::{ControlClient, ControlError, JsonLines, ResponseLine};
+use super::client::{ControlClient, ControlError, ResponseLine};
+use super::request::Request;
+use super::socket::JsonLines;
 use crate::bridge::BridgeView;
 
 const END: &[u8] = b"{\"end\":true}\n";
 
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(tag = "command", rename_all = "kebab-case")]
-pub(super) enum PinRequest {
-    StorePin,
-}
-
-pub(super) async fn answer(
-    view: &Arc<BridgeView>,
-    lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>,
-) -> io::Result<()> {
+pub(super) async fn answer(view: &Arc<BridgeView>, lines: &mut JsonLines) -> io::Result<()> {
     let store = view.store().clone();
     let pin = match tokio::task::spawn_blocking(move || store.pin()).await? {
         Ok(pin) => pin,
@@ -57,7 +48,7 @@ pub(crate) struct RemotePin(ControlClient);
 
 impl RemotePin {
     pub(crate) async fn acquire(socket: &Path) -> Result<Self, ControlError> {
-        let mut conversation = ControlClient::begin(socket, &PinRequest::StorePin).await?;
+        let mut conversation = ControlClient::begin(socket, &Request::StorePin).await?;
         match conversation.next().await? {
             ResponseLine::Begin(_) => Ok(Self(conversation)),
             _ => Err(conversation.unknown()),

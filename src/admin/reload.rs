@@ -37,6 +37,9 @@ pub struct ReloadReport {
     pub warnings: Vec<String>,
     /// The configuration errors.
     pub problems: Vec<ReloadProblem>,
+    /// One line for each change of the private keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<String>,
 }
 
 /// A configuration error in a reload report.
@@ -73,6 +76,7 @@ impl ReloadReport {
             log_level: Some(log_level.word().to_owned()),
             warnings: warnings.warnings().map(ToString::to_string).collect(),
             problems: Vec::new(),
+            keys: Vec::new(),
         }
     }
 
@@ -87,7 +91,19 @@ impl ReloadReport {
             log_level: None,
             warnings: problems.warnings().map(ToString::to_string).collect(),
             problems: problems.errors().map(ReloadProblem::from).collect(),
+            keys: Vec::new(),
         }
+    }
+
+    /// Adds what has become of the private keys.
+    pub(super) fn with_key_changes(self, before: &[KeyUse], now: &[KeyUse]) -> Self {
+        let role_in =
+            |keys: &[KeyUse], key: &KeyUse| keys.iter().find(|it| it.fingerprint == key.fingerprint).map(KeyUse::role);
+        let changed = now.iter().filter(|key| role_in(before, key) != Some(key.role()));
+        let changed = changed.map(|key| format!("private key {}: now a {} key", key.fingerprint, key.role()));
+        let removed = before.iter().filter(|key| role_in(now, key).is_none());
+        let removed = removed.map(|key| format!("private key {}: removed, {}", key.fingerprint, key.last_use()));
+        Self { keys: changed.chain(removed).collect(), ..self }
     }
 
     /// Adds the new `accept_as` names, if they differ from `before`.
@@ -124,35 +140,6 @@ impl fmt::Display for ReloadReport {
         for key in &self.next_start {
             writeln!(f, "{key} has changed and takes effect at the next start")?;
         }
-        Ok(())
-    }
-}
-
-/// The released report, and the changes of the private keys.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct ReloadAnswer {
-    #[serde(flatten)]
-    pub(crate) report: ReloadReport,
-    /// One line for each change.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    keys: Vec<String>,
-}
-
-impl ReloadAnswer {
-    pub(super) fn new(report: ReloadReport, before: &[KeyUse], now: &[KeyUse]) -> Self {
-        let role_in =
-            |keys: &[KeyUse], key: &KeyUse| keys.iter().find(|it| it.fingerprint == key.fingerprint).map(KeyUse::role);
-        let changed = now.iter().filter(|key| role_in(before, key) != Some(key.role()));
-        let changed = changed.map(|key| format!("private key {}: now a {} key", key.fingerprint, key.role()));
-        let removed = before.iter().filter(|key| role_in(now, key).is_none());
-        let removed = removed.map(|key| format!("private key {}: removed, {}", key.fingerprint, key.last_use()));
-        Self { report, keys: changed.chain(removed).collect() }
-    }
-}
-
-impl fmt::Display for ReloadAnswer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.report.fmt(f)?;
         self.keys.iter().try_for_each(|line| writeln!(f, "{line}"))
     }
 }

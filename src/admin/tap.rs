@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::watch;
 
 use super::socket::JsonLines;
@@ -26,17 +26,6 @@ const BATCH: usize = 64 << 10;
 const GATHERING: Duration = Duration::from_millis(10);
 /// The interval of `progress` lines while idle. Well below the client's read timeout.
 const HEARTBEAT: Duration = Duration::from_secs(2);
-
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(tag = "command", rename_all = "kebab-case")]
-pub(crate) enum TapRequest {
-    Tap {
-        /// `None` for all routes.
-        route: Option<String>,
-        #[serde(default)]
-        bodies: bool,
-    },
-}
 
 /// An `item` line.
 #[derive(Debug, Serialize, Deserialize)]
@@ -64,9 +53,10 @@ pub(crate) struct TapProgress {
 /// Streams until the client leaves or `stopping` changes.
 pub(super) async fn answer(
     view: &BridgeView,
-    TapRequest::Tap { route, bodies }: TapRequest,
+    route: Option<String>,
+    bodies: bool,
     mut stopping: watch::Receiver<()>,
-    lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>,
+    lines: &mut JsonLines,
 ) -> io::Result<()> {
     let missing = || route.as_ref().filter(|route| !view.route_names().contains(route));
     if let Some(route) = missing() {

@@ -30,25 +30,19 @@ pub use operator::explain::{
     ExplanationRow, NameExplanation, StoredNames, Verdict,
 };
 pub use operator::queue_admin::{
-    BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, ImportCounts, Move, MoveRequest,
-    OperationCounts, Peek, PeekRow, Purge, QueueAdmin, QueueError, Record, RecordReason, Replay, ReplayCounts,
-    ReplayRequest, SetAsideMessage, SetAsideQueue,
+    BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, ImportCounts, Move, OperationCounts,
+    Peek, PeekDetail, PeekedMessage, Purge, QueueAdmin, QueueError, Record, RecordReason, Replay, ReplayCounts,
+    Selector, SetAsideMessage, SetAsideQueue,
 };
-pub(crate) use operator::queue_admin::{
-    FailureGroup, PeekDetail, PeekedMessage, ReadableBody, RoutedRecord, Selector, Summary, preview,
-};
-pub(crate) use operator::status::RouteModes;
+pub(crate) use operator::queue_admin::{FailureGroup, ReadableBody, Summary, preview};
 pub(crate) use operator::status::balances::Discards;
-pub(crate) use operator::status::problems::{Audience, FullStatus, Problem};
+pub use operator::status::problems::Audience;
+pub(crate) use operator::status::problems::Problem;
 pub(crate) use operator::status::pulls::PullStatus;
 pub(crate) use operator::status::refusals::RecentRefusal;
 pub use operator::status::report::{
-    ConnectorStatus, DirectoryStatus, KeyCacheStatus, PrivateKeyStatus, QueueManagerStatus, QueueStatus, RefusalStatus,
-    ReturnRouteStatus, RouteStatus, SessionStatus, StatusReport,
-};
-pub(crate) use operator::status::sharing::SharedRoutes;
-pub use operator::status::snapshot::{
-    BridgeSnapshot, ConnectorStats, DirectoryStats, QueueStats, RouteStats, SessionStats,
+    BridgeMetrics, ConnectorStatus, DirectoryStatus, KeyCacheStatus, PrivateKeyStatus, QueueManagerStatus,
+    QueueMetrics, QueueStatus, RefusalStatus, ReturnRouteStatus, RouteMetrics, RouteStatus, SessionStatus, Status,
 };
 pub use operator::status::{BridgeView, Readiness};
 pub use routes::admission::Admission;

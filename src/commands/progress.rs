@@ -5,7 +5,8 @@ use std::path::Path;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use crate::admin::socket::{Request, ask};
+use crate::admin::client::ask;
+use crate::admin::request::Request;
 use crate::bridge::QueueStatus;
 
 const KNOWN: &str = "{bar:30} {pos} of {len} messages, {per_sec:0}, {eta} left";
@@ -35,8 +36,7 @@ impl Progress {
         if !io::stderr().is_terminal() {
             return None;
         }
-        let answer = ask(socket, Request::QueueList).await.ok()?;
-        let queues: Vec<QueueStatus> = serde_json::from_value(answer).ok()?;
+        let queues: Vec<QueueStatus> = ask(socket, Request::QueueList).await.ok()?;
         queues.into_iter().find(|found| found.name.eq_ignore_ascii_case(queue)).map(|found| found.messages)
     }
 

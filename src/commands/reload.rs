@@ -9,8 +9,9 @@ use serde_json::json;
 use super::configuration::{ConfigArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
-use crate::admin::reload::ReloadAnswer;
-use crate::admin::socket::{ControlError, Request, ask};
+use crate::admin::client::{ControlError, ask};
+use crate::admin::reload::ReloadReport;
+use crate::admin::request::Request;
 use crate::config::{self, LogLevel};
 
 /// Arguments of `reload`.
@@ -53,12 +54,10 @@ pub async fn run(args: &ReloadArgs, context: &mut CommandContext<'_>) -> Exit {
 }
 
 async fn reload(socket: &Path, json: bool, context: &mut CommandContext<'_>) -> Result<Exit, ControlError> {
-    let answer = ask(socket, Request::Reload).await?;
-    let unknown = || ControlError::Unknown { socket: socket.display().to_string() };
-    let answer: ReloadAnswer = serde_json::from_value(answer).map_err(|_| unknown())?;
-    let out = if answer.report.taken || json { &mut *context.out } else { &mut *context.err };
+    let answer: ReloadReport = ask(socket, Request::Reload).await?;
+    let out = if answer.taken || json { &mut *context.out } else { &mut *context.err };
     CommandOutput::new(answer.to_string(), json!(answer)).print(json, out);
-    Ok(if answer.report.taken { Exit::Done } else { Exit::Configuration })
+    Ok(if answer.taken { Exit::Done } else { Exit::Configuration })
 }
 
 async fn change_level(
@@ -68,7 +67,7 @@ async fn change_level(
     context: &mut CommandContext<'_>,
 ) -> Result<Exit, ControlError> {
     let word = level.word();
-    ask(socket, Request::LogLevel { level: word.to_owned() }).await?;
+    ask::<serde_json::Value>(socket, Request::LogLevel { level: word.to_owned() }).await?;
     let text = format!("the log level is {word} until the next reload\n");
     CommandOutput::new(text, json!({ "log_level": word })).print(json, context.out);
     Ok(Exit::Done)

@@ -23,11 +23,11 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::format_name;
 use super::output::{CommandOutput, write_escaped};
 use super::send::{Delivery, label, number};
-use crate::admin::socket::ask_status;
-use crate::admin::stored_names;
+use crate::admin::client::{ask, ask_status};
+use crate::admin::request::Request;
 use crate::bridge::{
     Example, ExampleDelivery, ExampleEncryption, ExampleOutcome, ExplainedProperty, Explainer, ExplanationRow,
-    NameExplanation, QueueStatus, RefusalCode, RouteDescription, StatusReport, StoredNames, Verdict,
+    NameExplanation, QueueStatus, RefusalCode, RouteDescription, Status, StoredNames, Verdict,
 };
 use crate::config::describing::promise::Promise;
 use crate::config::{Config, DirectoryConfig, Secret, TargetForm};
@@ -278,7 +278,7 @@ async fn queues(config: &Config, notes: &mut Vec<String>) -> Result<KnownQueues,
         let is_routeless = |queue: &&QueueStatus| queue.has_no_route() && queue.messages > 0;
         let routeless = report.queues.iter().filter(is_routeless);
         let routeless = routeless.map(|queue| (queue.name.to_lowercase(), queue.messages)).collect();
-        let stored = or_note(stored_names::ask(&config.admin.socket).await, notes);
+        let stored = or_note(ask(&config.admin.socket, Request::StoredNames).await, notes);
         return Ok(KnownQueues { own, stored, routeless });
     }
     let identity = Identity::open(state_dir, config.keys.private_key_file.as_deref());
@@ -320,7 +320,7 @@ fn explain_routeless_queue(element: &mut NameExplanation, queue: &str, routeless
 }
 
 /// Returns a note if the running bridge has different routes than the configuration files.
-fn difference(config: &Config, report: &StatusReport) -> Option<String> {
+fn difference(config: &Config, report: &Status) -> Option<String> {
     let files: Vec<_> = config.routes.iter().map(|route| route.name.as_str()).collect();
     let running: Vec<_> = report.routes.iter().map(|route| route.name.as_str()).collect();
     let only = |these: &[&str], those: &[&str]| {

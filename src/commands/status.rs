@@ -3,7 +3,6 @@
 mod routes;
 
 use std::fmt::Write;
-use std::path::Path;
 
 use clap::Args;
 
@@ -12,10 +11,10 @@ use super::configuration::{ConfigArgs, control_socket};
 use super::context::{CommandContext, Exit, report_failure};
 use super::layout::{Table, wrapped};
 use super::output::{print_json, write_escaped};
-use crate::admin::socket::{ControlError, Request, ask};
+use crate::admin::client::ask_status;
 use crate::bridge::{
-    ConnectorStatus, DirectoryStatus, FullStatus, KeyCacheStatus, KeyUse, OutgoingStatus, PrivateKeyStatus, Problem,
-    QueueManagerStatus, QueueStatus, RouteModes, SessionStatus, SharedRoutes, StatusReport,
+    ConnectorStatus, DirectoryStatus, KeyCacheStatus, KeyUse, OutgoingStatus, PrivateKeyStatus, Problem,
+    QueueManagerStatus, QueueStatus, SessionStatus, Status,
 };
 use crate::directory::cached::CacheCounts;
 use crate::telemetry::text::{counted, hit_rate, span};
@@ -40,15 +39,15 @@ pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
         Ok(socket) => socket,
         Err(exit) => return exit,
     };
-    match ask_full_status(&socket).await {
+    match ask_status(&socket).await {
         Ok(status) => {
             let out = &mut *context.out;
             // A closed pipe is not an error.
             let _ = match (args.json, args.keys) {
-                (true, true) => print_json(&status.report.key_cache, out),
+                (true, true) => print_json(&status.key_cache, out),
                 (true, false) => print_json(&status, out),
-                (false, true) => out.write_all(render_keys_with(&status.report.key_cache, &status.key_use).as_bytes()),
-                (false, false) => out.write_all(render_full(status).as_bytes()),
+                (false, true) => out.write_all(render_keys(&status).as_bytes()),
+                (false, false) => out.write_all(render(status).as_bytes()),
             };
             Exit::Done
         }
@@ -56,29 +55,25 @@ pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
     }
 }
 
-pub(super) async fn ask_full_status(socket: &Path) -> Result<FullStatus, ControlError> {
-    let answer = ask(socket, Request::Status).await?;
-    serde_json::from_value(answer).map_err(|_| ControlError::Unknown { socket: socket.display().to_string() })
-}
-
-fn render_full(mut status: FullStatus) -> String {
+/// Formats the status for a terminal.
+pub fn render(mut status: Status) -> String {
     // The report has a reason for each route, where the problems have one for each cause.
-    if !status.report.not_ready.is_empty() && !status.problems.is_empty() {
-        status.report.not_ready = vec!["see the problems above".to_owned()];
+    if !status.not_ready.is_empty() && !status.problems.is_empty() {
+        status.not_ready = vec!["see the problems above".to_owned()];
     }
-    let routes = Routes::of(&status);
+    let routes = Routes(&status);
     let mut out = String::new();
     // Writing to a string can't fail.
     let _ = write_problems(&status.problems, &mut out);
-    let _ = write(&status.report, &routes, &mut out);
+    let _ = write(&status, &routes, &mut out);
     out + "\n" + &verdict(&status, &routes.needing_attention())
 }
 
 /// With many routes, the problems have left the screen.
-fn verdict(status: &FullStatus, routes: &[&str]) -> String {
+fn verdict(status: &Status, routes: &[&str]) -> String {
     const NAMED: usize = 10;
     let mut parts = Vec::new();
-    if !status.report.not_ready.is_empty() {
+    if !status.not_ready.is_empty() {
         parts.push("the bridge is not ready".to_owned());
     }
     if !status.problems.is_empty() {
@@ -107,25 +102,10 @@ fn write_problems(problems: &[Problem], out: &mut String) -> std::fmt::Result {
     if problems.is_empty() { Ok(()) } else { writeln!(out) }
 }
 
-/// Formats the status report for a terminal.
-pub fn render(report: &StatusReport) -> String {
-    let (bridges, modes) = (&SharedRoutes::new(), &RouteModes::new());
-    let routes = Routes { report, problems: &[], pulls: &[], balances: &[], bridges, modes };
+fn render_keys(status: &Status) -> String {
     let mut out = String::new();
     // Writing to a string can't fail.
-    let _ = write(report, &routes, &mut out);
-    out
-}
-
-/// Formats the private keys and key cache statistics for a terminal.
-pub fn render_keys(status: &KeyCacheStatus) -> String {
-    render_keys_with(status, &[])
-}
-
-fn render_keys_with(status: &KeyCacheStatus, key_use: &[KeyUse]) -> String {
-    let mut out = String::new();
-    // Writing to a string can't fail.
-    let _ = write_keys(status, key_use, &mut out);
+    let _ = write_keys(&status.key_cache, status.key_use.as_deref().unwrap_or_default(), &mut out);
     out
 }
 
@@ -145,8 +125,9 @@ fn write_key_use(key: &KeyUse, out: &mut String) -> std::fmt::Result {
 }
 
 fn write_keys(status: &KeyCacheStatus, key_use: &[KeyUse], out: &mut String) -> std::fmt::Result {
-    let KeyCacheStatus { machines, keys, hits, misses, joined, evictions, rsa_operations, rsa_ms, private_keys } =
-        status;
+    let KeyCacheStatus {
+        machines, keys, hits, misses, joined, evictions, rsa_operations, rsa_ms, private_keys, ..
+    } = status;
     writeln!(out, "private keys")?;
     for PrivateKeyStatus { fingerprint, bits, published, former } in private_keys {
         let current = (!published.is_empty()).then(|| format!("current key for {}", published.join(", ")));
@@ -184,7 +165,7 @@ fn write_directory(status: &DirectoryStatus, out: &mut String) -> std::fmt::Resu
     Ok(())
 }
 
-fn write(report: &StatusReport, routes: &Routes<'_>, out: &mut String) -> std::fmt::Result {
+fn write(report: &Status, routes: &Routes<'_>, out: &mut String) -> std::fmt::Result {
     let QueueManagerStatus { name, guid, version, listen, uptime_s } = &report.queue_manager;
     out.push_str(&wrapped(&format!("{name} ({guid}), mqbridge {version}, up {}", span(*uptime_s))));
     if listen.is_empty() {
@@ -208,10 +189,10 @@ fn oldest(messages: u64, seconds: u64) -> String {
     if messages == 0 { "-".to_owned() } else { span(seconds) }
 }
 
-fn connectors(report: &StatusReport) -> Table {
+fn connectors(report: &Status) -> Table {
     let mut table = Table::new(3);
     table.heading(&["connectors", "state", "server"]);
-    for ConnectorStatus { name, state, peer, reason, attempt } in &report.connectors {
+    for ConnectorStatus { name, state, peer, reason, attempt, .. } in &report.connectors {
         table.row(&[&format!("  {name}"), state, peer.as_deref().unwrap_or("-")]);
         match (peer, reason) {
             (Some(_), Some(reason)) => table.detail(reason),
@@ -223,7 +204,7 @@ fn connectors(report: &StatusReport) -> Table {
 }
 
 /// Lists the destinations that fail or for which something waits.
-fn destinations(report: &StatusReport) -> Table {
+fn destinations(report: &Status) -> Table {
     let mut table = Table::new(2);
     table.heading(&["destinations", "state", "sent", "expired", "waiting", "oldest"]);
     let is_busy =
@@ -253,7 +234,7 @@ fn destinations(report: &StatusReport) -> Table {
 }
 
 /// The rows of routes and destinations already say what waits for them.
-fn other_queues(report: &StatusReport) -> Table {
+fn other_queues(report: &Status) -> Table {
     let mut table = Table::new(1);
     table.heading(&["other queues", "messages", "bytes"]);
     let is_shown = |queue: &&QueueStatus| queue.messages > 0 && !["route", "outgoing"].contains(&queue.kind.as_str());
@@ -266,7 +247,7 @@ fn other_queues(report: &StatusReport) -> Table {
     table
 }
 
-fn sessions(report: &StatusReport) -> Table {
+fn sessions(report: &Status) -> Table {
     let mut table = Table::new(3);
     table.heading(&["sessions", "queue manager", "opened by", "open for", "received"]);
     for SessionStatus { peer, source_machine, role, age_s, received_messages } in &report.sessions {

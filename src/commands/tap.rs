@@ -12,8 +12,9 @@ use super::configuration::{ConfigArgs, control_socket};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::json_line;
 use super::printed_body::PrintedBody;
-use crate::admin::socket::{ControlClient, ControlError, ResponseLine};
-use crate::admin::tap::{TapItem, TapProgress, TapRequest};
+use crate::admin::client::{ControlClient, ControlError, ResponseLine};
+use crate::admin::request::Request;
+use crate::admin::tap::{TapItem, TapProgress};
 use crate::config::reading::problem::Escaped;
 use crate::telemetry::tap::TapEvent;
 use crate::telemetry::text::counted;
@@ -64,7 +65,7 @@ pub(super) async fn run(args: &TapArgs, context: &mut CommandContext<'_>) -> Exi
 
 async fn follow(args: &TapArgs, socket: &Path, context: &mut CommandContext<'_>) -> Result<(), TapError> {
     let mut bridge =
-        ControlClient::begin(socket, &TapRequest::Tap { route: args.route.clone(), bodies: args.body }).await?;
+        ControlClient::begin(socket, &Request::Tap { route: args.route.clone(), bodies: args.body }).await?;
     let ResponseLine::Begin(_) = bridge.next().await? else { return Err(bridge.unknown().into()) };
     let CommandContext { out, err, .. } = context;
     let subject = args.route.as_ref().map_or_else(|| "all routes".to_owned(), |route| format!("route {route}"));

@@ -41,7 +41,7 @@ enum Frames {
     Skipped,
 }
 
-/// A message with its route, for which the released [`StoredMessage`] has no field.
+/// A message with its route. That takes a second read, which only the queue commands and the start need.
 #[derive(Clone, Debug)]
 pub(crate) struct RoutedMessage {
     pub(crate) stored: StoredMessage,

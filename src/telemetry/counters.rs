@@ -1,6 +1,4 @@
 //! The counters behind `/metrics`, `mqbridge status` and the log summaries.
-//!
-//! The two tables here are released API and cannot grow. A new route counter is a row in [`super::counter_table`].
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,7 +7,6 @@ use std::sync::{Mutex, PoisonError};
 
 use msmq::wire::MessageClass;
 
-use super::counter_table::TableCounts;
 use super::pull::PullCounters;
 use super::refusal_causes::RefusalCauses;
 use super::tap::Taps;
@@ -98,7 +95,6 @@ counters! {
     RouteCounters[RouteCounter] -> RouteReading {
         /// The histogram of forwarding latency.
         pub latency: Latency,
-        pub(super) table: TableCounts,
         pub(crate) pull: PullCounters,
         pub(crate) wait: RouteWait,
     }
@@ -132,6 +128,10 @@ counters! {
         "mqbridge_inflight_messages" InFlight in_flight;
     "Messages whose body could not be converted as the route specifies."
         "mqbridge_unread_bodies_total" UnreadBodies unread_bodies +unread_body;
+    "Unroutable messages that a route dropped, as configured."
+        "mqbridge_dropped_messages_total" Dropped dropped +dropped;
+    "Deliveries that were sent to MSMQ although they may be repeats."
+        "mqbridge_possible_duplicates_total" PossibleDuplicates possible_duplicates +possible_duplicate;
 }
 
 counters! {

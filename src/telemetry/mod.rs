@@ -4,7 +4,6 @@
 //! * The counters feed the log summaries, `status` and `/metrics`. Counting costs an atomic addition on the message
 //!   path, and a short lock for rare or batched events.
 
-pub(crate) mod counter_table;
 mod counters;
 mod journal;
 mod latency;

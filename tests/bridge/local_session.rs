@@ -37,7 +37,7 @@ async fn messages_are_admitted_deduplicated_and_refused() {
 
     let published = bridge::arrived(&broker, 2).await;
     assert_eq!(published.iter().map(|message| orders_route::ordinal(&message.message_id)).collect::<Vec<_>>(), [1, 2]);
-    let report = bridge.view().report();
+    let report = bridge.view().status(mqbridge::bridge::Audience::Operator);
     assert_eq!((report.routes[0].duplicates, report.rejected_without_route, report.sessions.len()), (1, 1, 0));
 }
 

@@ -135,7 +135,10 @@ impl DomainBridge {
         let RunningBridge { bridge, address } = bridge::start(parts).await;
         // Wait until the bridge has adopted the queue's GUID from the domain.
         let name = format!("PUBLIC={queue:X}");
-        until(&name, || bridge.view().report().routes[0].format_names.contains(&name)).await;
+        until(&name, || {
+            bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].format_names.contains(&name)
+        })
+        .await;
         Self { _machine: machine, bridge, address, guid, queue, system }
     }
 
@@ -145,7 +148,7 @@ impl DomainBridge {
     }
 
     fn refused(&self) -> u64 {
-        self.bridge.view().report().routes[0].rejected_messages
+        self.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].rejected_messages
     }
 
     async fn arrived(&self, count: usize) -> Vec<Message> {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use connector_api::memory::MemoryBroker;
 use connector_api::{Connector, Message};
 use futures_util::future::BoxFuture;
-use mqbridge::bridge::{Bridge, BridgeParts, StatusReport};
+use mqbridge::bridge::{Bridge, BridgeParts, Status};
 use mqbridge::config::Config;
 use mqbridge::store::{Store, StoreError, StoreOptions};
 use msmq::net::{Clock, DialError, SessionLimits, dial};
@@ -29,8 +29,8 @@ pub struct RunningBridge {
 }
 
 impl RunningBridge {
-    pub fn report(&self) -> StatusReport {
-        self.bridge.view().report()
+    pub fn report(&self) -> Status {
+        self.bridge.view().status(mqbridge::bridge::Audience::Operator)
     }
 
     /// Drops the bridge without a shutdown, to simulate a crash.
@@ -80,7 +80,7 @@ pub async fn start(parts: BridgeParts) -> RunningBridge {
     // Boxed, because the futures of the tests would otherwise exceed the compiler's recursion limit.
     let starting: BoxFuture<'_, _> = Box::pin(Bridge::start(parts));
     let bridge = starting.await.unwrap();
-    let address = bridge.view().report().queue_manager.listen[0].parse().unwrap();
+    let address = bridge.view().status(mqbridge::bridge::Audience::Operator).queue_manager.listen[0].parse().unwrap();
     RunningBridge { bridge, address }
 }
 

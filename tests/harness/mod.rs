@@ -32,6 +32,7 @@ pub mod orders_route;
 pub mod pki;
 pub mod process;
 pub mod pulled_orders;
+pub mod queue_admin;
 pub mod round_trip;
 pub mod sender;
 pub mod setup;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, Value};
 use mqbridge::bridge::{
-    Bridge, ImportCounts, MoveRequest, OperationCounts, PeekRow, QueueError, Record, ReplayCounts, ReplayRequest,
+    Bridge, ImportCounts, OperationCounts, PeekedMessage, QueueError, Record, ReplayCounts, Selector,
 };
 use msmq::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, QueueField, TransactionHeader, TxSequenceId, UserMessage,
@@ -14,6 +14,7 @@ use msmq::wire::{
 };
 use test_support::machine::FakeQueueManager;
 
+use super::queue_admin::MoveRequest;
 use crate::harness::setup::{RunningBridge, Setup};
 
 pub const ORDERS: &str = r"private$\orders";
@@ -105,16 +106,8 @@ impl RunningBridge {
         test_support::wait::until(&format!("{messages} messages in {queue}"), || self.depth(queue) == messages).await;
     }
 
-    pub fn peek(&self, queue: &str) -> Vec<PeekRow> {
-        let view = self.bridge.view();
-        let mut peek = view.internal().peek(queue).unwrap();
-        let mut rows = Vec::new();
-        loop {
-            match peek.next(100).unwrap() {
-                some if some.is_empty() => return rows,
-                some => rows.extend(some),
-            }
-        }
+    pub fn peek(&self, queue: &str) -> Vec<PeekedMessage> {
+        super::queue_admin::peek(&self.bridge, queue).unwrap()
     }
 
     /// Returns the ordinals of the messages in a queue, in order.
@@ -131,14 +124,14 @@ impl RunningBridge {
     }
 
     pub async fn order(&self, order: MoveRequest) -> Result<OperationCounts, QueueError> {
-        let mut shift = self.bridge.view().internal().begin_move(order)?;
+        let mut shift = order.begin(self.bridge.view().internal())?;
         while shift.step().await? {}
         Ok(shift.tally().clone())
     }
 
     /// Replays a whole queue.
     pub async fn replay(&self, queue: &str) -> ReplayCounts {
-        replay(&self.bridge, ReplayRequest::new(queue)).await.unwrap()
+        replay(&self.bridge, queue, Selector::default()).await.unwrap()
     }
 
     /// Waits until a route's balance is accepted, delivered, waiting, kept, discarded.
@@ -147,20 +140,18 @@ impl RunningBridge {
     }
 
     pub async fn purge(&self, queue: &str) -> Result<OperationCounts, QueueError> {
-        let mut purge = self.bridge.view().internal().begin_purge(queue)?;
+        let mut purge = self.bridge.view().internal().begin_purge(queue, Selector::default())?;
         while purge.step().await? {}
         Ok(purge.tally().clone())
     }
 
     pub fn export(&self, queue: &str) -> Vec<Record> {
-        let mut export = self.bridge.view().internal().begin_export(queue).unwrap();
+        let mut export = self.bridge.view().internal().begin_export(queue, &Selector::default()).unwrap();
         let mut records = Vec::new();
-        loop {
-            match export.some().unwrap() {
-                some if some.is_empty() => return records,
-                some => records.extend(some),
-            }
+        while let Some((_, some)) = export.step().unwrap() {
+            records.extend(some);
         }
+        records
     }
 
     pub async fn import(&self, queue: &str, records: &[Record]) -> Result<ImportCounts, QueueError> {
@@ -175,8 +166,8 @@ impl RunningBridge {
     }
 }
 
-pub async fn replay(bridge: &Bridge, request: ReplayRequest) -> Result<ReplayCounts, QueueError> {
-    let mut replay = bridge.view().internal().begin_replay(request)?;
+pub async fn replay(bridge: &Bridge, queue: &str, selector: Selector) -> Result<ReplayCounts, QueueError> {
+    let mut replay = bridge.view().internal().begin_replay(queue, selector)?;
     while replay.step().await? {}
     Ok(replay.counts().clone())
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use msmq::Moment;
 use serde::Serialize;
 
-use crate::bridge::StatusReport;
+use crate::bridge::Status;
 
 /// How often a sample is taken.
 pub const EVERY: Duration = Duration::from_secs(10);
@@ -105,7 +105,7 @@ impl History {
     }
 
     /// Records a sample, unless the current slot already has one.
-    pub fn record(&mut self, now: Moment, report: &StatusReport) {
+    pub fn record(&mut self, now: Moment, report: &Status) {
         let slot = slot_of(now);
         let passed = now.saturating_since(self.last).as_secs_f64();
         if self.last_slot.is_some_and(|last| slot <= last) || passed <= 0.0 {
@@ -186,7 +186,7 @@ fn per_second(count: u64, seconds: f64) -> f32 {
     ((count as f64 / seconds * 100.0).round() / 100.0) as f32
 }
 
-fn readings(report: &StatusReport) -> impl Iterator<Item = SeriesCounters<'_>> {
+fn readings(report: &Status) -> impl Iterator<Item = SeriesCounters<'_>> {
     let routes = report.routes.iter().map(|route| SeriesCounters {
         subject: SeriesKind::Route,
         name: &route.name,
@@ -222,7 +222,7 @@ mod tests {
     }
 
     /// Builds a report that has only the counters of these routes.
-    fn report(routes: &[(&str, u64, u64, u64)]) -> StatusReport {
+    fn report(routes: &[(&str, u64, u64, u64)]) -> Status {
         let route = |&(name, received, confirmed, waiting): &(&str, u64, u64, u64)| {
             json!({
                 "name": name, "queue": "", "format_names": [], "connector": "", "state": "forwarding", "reason": null,

@@ -29,10 +29,7 @@ use serde::Serialize;
 pub use self::history::{EVERY, History, HistoryExcerpt, KEPT, MAX_SERIES, Sample, SeriesExcerpt, SeriesKind};
 pub use self::host::Hosts;
 use super::read_gate::BlockingReadGate;
-use crate::bridge::{
-    Audience, BridgeView, Disclosure, FullStatus, Problem, PullStatus, RecentRefusal, RouteBalance, RouteModes,
-    SetAsideQueue, SharedRoutes, StatusReport,
-};
+use crate::bridge::{Audience, BridgeView, Disclosure, RecentRefusal, RefusalStatus, SetAsideQueue, Status};
 use crate::config::{HttpConfig, QueueManagerConfig};
 use crate::telemetry::millis;
 use crate::telemetry::refusal_causes::explain_refusal;
@@ -81,32 +78,20 @@ struct EndpointGates {
     set_aside: BlockingReadGate,
 }
 
-/// The content of `status.json`: the report of `mqbridge status --json`, with time stamps.
-#[derive(Debug, Serialize)]
+/// The content of `status.json`.
+#[derive(Debug, Default, Serialize)]
 pub struct PageStatus {
     /// When the status was read (RFC 3339).
     pub at: String,
     /// Milliseconds since the bridge started, for computing rates. A lower value than before indicates a restart.
     pub uptime_ms: u64,
-    /// The status report.
+    /// The status, without message content.
     #[serde(flatten)]
-    pub report: StatusReport,
-}
-
-/// The full content of `status.json`, including fields that cannot be added to the released struct.
-#[derive(Debug, Serialize)]
-struct StatusJson {
-    #[serde(flatten)]
-    status: PageStatus,
-    problems: Vec<Problem>,
-    pulls: Vec<PullStatus>,
-    balances: Vec<RouteBalance>,
-    bridges: SharedRoutes,
-    modes: RouteModes,
+    pub status: Status,
     /// The refusals of the last hour.
-    refused_lately: Vec<RecentRefusal>,
+    pub(crate) refused_lately: Vec<RecentRefusal>,
     /// The cause of each outcome in `refusals`, for their table.
-    refusal_causes: BTreeMap<String, &'static str>,
+    pub refusal_causes: BTreeMap<String, &'static str>,
 }
 
 /// The content of `set-aside.json`.
@@ -116,15 +101,8 @@ pub struct SetAside {
     pub body_preview: bool,
     /// The non-empty sub-queues and dead-letter queues.
     pub queues: Vec<SetAsideQueue>,
-}
-
-/// The full content of `set-aside.json`.
-#[derive(Debug, Serialize)]
-struct SetAsideJson {
-    #[serde(flatten)]
-    set_aside: SetAside,
     /// The command that replays each queue, by its name.
-    replay: BTreeMap<String, String>,
+    pub replay: BTreeMap<String, String>,
 }
 
 impl PageOptions {
@@ -155,7 +133,7 @@ impl Page {
             let sample = async {
                 self.clock.sleep_until(History::next_due(self.clock.now())).await;
                 let view = Arc::clone(&self.view);
-                tokio::task::spawn_blocking(move || view.report()).await
+                tokio::task::spawn_blocking(move || view.status(Audience::Anyone)).await
             };
             let report = tokio::select! {
                 report = sample => report,
@@ -167,23 +145,15 @@ impl Page {
         }
     }
 
-    fn status(&self) -> StatusJson {
-        let FullStatus { report, problems, pulls, balances, bridges, modes, .. } =
-            self.view.full_status(Audience::Anyone);
-        let outcomes = report.refusals.iter().map(|refusal| &refusal.outcome);
-        let refusal_causes =
-            outcomes.filter_map(|outcome| Some((outcome.clone(), explain_refusal(outcome)?.0))).collect();
-        let uptime_ms = millis(self.clock.now().since_start());
-        let status = PageStatus { at: timestamp(self.clock.unix_now()), uptime_ms, report };
-        StatusJson {
-            status,
-            problems,
-            pulls,
-            balances,
-            bridges,
-            modes,
+    fn status(&self) -> PageStatus {
+        let status = self.view.status(Audience::Anyone);
+        let cause = |refusal: &RefusalStatus| Some((refusal.outcome.clone(), explain_refusal(&refusal.outcome)?.0));
+        PageStatus {
+            at: timestamp(self.clock.unix_now()),
+            uptime_ms: millis(self.clock.now().since_start()),
             refused_lately: self.view.recent_refusals(),
-            refusal_causes,
+            refusal_causes: status.refusals.iter().filter_map(cause).collect(),
+            status,
         }
     }
 
@@ -202,8 +172,8 @@ impl Page {
         let disclosure = self.options.disclosure;
         let queues = self.view.internal().set_aside(disclosure);
         let replay = queues.iter().map(|queue| (queue.name.clone(), self.view.replay_command(&queue.name))).collect();
-        let set_aside = SetAside { body_preview: disclosure != Disclosure::Nothing, queues };
-        let bytes = Bytes::from(serde_json::to_vec(&SetAsideJson { set_aside, replay })?);
+        let set_aside = SetAside { body_preview: disclosure != Disclosure::Nothing, queues, replay };
+        let bytes = Bytes::from(serde_json::to_vec(&set_aside)?);
         *kept = Some((now, bytes.clone()));
         Ok(bytes)
     }

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::{Failure, Socket, record, so_far};
-use crate::admin::socket::MAX_LINE;
-use crate::bridge::{Import, ImportCounts, QueueAdmin, QueueError, RoutedRecord};
+use super::{Failure, record, so_far};
+use crate::admin::socket::{JsonLines, MAX_LINE};
+use crate::bridge::{Import, ImportCounts, QueueAdmin, QueueError, Record};
 
 /// The most records, and bytes, imported in one batch.
 const BATCH: usize = 64;
@@ -14,14 +14,14 @@ const BATCH_BYTES: usize = 4 << 20;
 struct Imports<'a> {
     queues: &'a QueueAdmin,
     current: Option<(String, Import)>,
-    batch: Vec<RoutedRecord>,
+    batch: Vec<Record>,
     /// The sum of the imports before the current one.
     earlier: ImportCounts,
 }
 
 /// Imports into the queue `name`. If that is a route or a group of failed messages, each record returns to the queue that
 /// it was exported from.
-pub(super) async fn run(queues: &QueueAdmin, name: &str, lines: &mut Socket) -> Result<Value, Failure> {
+pub(super) async fn run(queues: &QueueAdmin, name: &str, lines: &mut JsonLines) -> Result<Value, Failure> {
     let mut imports = Imports { queues, current: None, batch: Vec::new(), earlier: ImportCounts::default() };
     match imports.receive(name, lines).await {
         Ok(()) => {
@@ -35,7 +35,7 @@ pub(super) async fn run(queues: &QueueAdmin, name: &str, lines: &mut Socket) -> 
 }
 
 impl Imports<'_> {
-    async fn receive(&mut self, name: &str, lines: &mut Socket) -> Result<(), Failure> {
+    async fn receive(&mut self, name: &str, lines: &mut JsonLines) -> Result<(), Failure> {
         let (is_group, invalid) = (self.queues.is_group(name), |why: &str| Failure::Other(why.to_owned()));
         if !is_group {
             self.switch_to(name).await?;
@@ -52,9 +52,7 @@ impl Imports<'_> {
             drop(line);
             self.switch_to(queue.as_deref().filter(|_| is_group).unwrap_or(name)).await?;
             self.batch.push(record);
-            if self.batch.len() >= BATCH
-                || self.batch.iter().map(|it| it.record.frame.len()).sum::<usize>() >= BATCH_BYTES
-            {
+            if self.batch.len() >= BATCH || self.batch.iter().map(|it| it.frame.len()).sum::<usize>() >= BATCH_BYTES {
                 self.flush().await?;
             }
         }
@@ -72,7 +70,7 @@ impl Imports<'_> {
 
     async fn flush(&mut self) -> Result<(), QueueError> {
         match &mut self.current {
-            Some((_, import)) => import.put_routed(std::mem::take(&mut self.batch)).await,
+            Some((_, import)) => import.put(std::mem::take(&mut self.batch)).await,
             None => Ok(()),
         }
     }

@@ -7,14 +7,11 @@ pub(crate) mod record;
 use std::io;
 
 use serde_json::{Value, json};
-use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
 use self::order::{QueueAction, QueueOrder};
-use super::socket::{JsonLines, Request};
+use super::socket::JsonLines;
 pub(crate) use crate::bridge::PeekedMessage;
-use crate::bridge::{BridgeView, Export, Move, Peek, PeekDetail, Purge, QueueError, Replay, RoutedRecord, Summary};
-
-type Socket = JsonLines<OwnedReadHalf, OwnedWriteHalf>;
+use crate::bridge::{BridgeView, Export, Move, Peek, PeekDetail, Purge, QueueError, Replay, Summary};
 
 /// Why a request ends without a result.
 #[derive(Debug, thiserror::Error)]
@@ -27,24 +24,16 @@ enum Failure {
     Other(String),
 }
 
-/// Handles a released request about a queue.
-pub(in crate::admin) async fn answer(view: &BridgeView, request: Request, lines: &mut Socket) -> io::Result<()> {
-    let end = match request {
-        Request::QueueImport { queue } => import::run(view.internal(), &queue, lines).await,
-        request => match QueueOrder::of_released(request) {
-            Some(order) => run(view, order, lines).await,
-            None => Err(Failure::Other("not a queue request".to_owned())),
-        },
-    };
-    finish(end, lines).await
+pub(in crate::admin) async fn import(view: &BridgeView, queue: &str, lines: &mut JsonLines) -> io::Result<()> {
+    finish(import::run(view.internal(), queue, lines).await, lines).await
 }
 
 /// Handles an order. If the client disconnects, the operation ends; completed steps are not undone.
-pub(in crate::admin) async fn carry_out(view: &BridgeView, order: QueueOrder, lines: &mut Socket) -> io::Result<()> {
+pub(in crate::admin) async fn carry_out(view: &BridgeView, order: QueueOrder, lines: &mut JsonLines) -> io::Result<()> {
     finish(run(view, order, lines).await, lines).await
 }
 
-async fn finish(end: Result<Value, Failure>, lines: &mut Socket) -> io::Result<()> {
+async fn finish(end: Result<Value, Failure>, lines: &mut JsonLines) -> io::Result<()> {
     match end {
         Ok(end) => lines.send(&json!({ "ok": end })).await,
         Err(Failure::Socket(error)) => Err(error),
@@ -52,20 +41,20 @@ async fn finish(end: Result<Value, Failure>, lines: &mut Socket) -> io::Result<(
     }
 }
 
-async fn run(view: &BridgeView, order: QueueOrder, lines: &mut Socket) -> Result<Value, Failure> {
+async fn run(view: &BridgeView, order: QueueOrder, lines: &mut JsonLines) -> Result<Value, Failure> {
     let (queues, name) = (view.internal(), &order.queue);
     let selector = order.selector().map_err(|error| Failure::Other(error.to_string()))?;
     match order.action {
         QueueAction::Summarize => drive(queues.begin_summary(name, &selector)?, "counted", lines).await,
-        QueueAction::Peek { body } => peek(queues.peek_selected(name, &selector)?, order.limit, body, lines).await,
-        QueueAction::Export => export(view, queues.export_selected(name, &selector)?, lines).await,
-        QueueAction::Move { to } => drive(queues.move_selected(name, &to, selector)?, "moved", lines).await,
-        QueueAction::Replay => drive(queues.replay_selected(name, selector)?, "replayed", lines).await,
-        QueueAction::Purge => drive(queues.purge_selected(name, selector)?, "removed", lines).await,
+        QueueAction::Peek { body } => peek(queues.begin_peek(name, &selector)?, order.limit, body, lines).await,
+        QueueAction::Export => export(view, queues.begin_export(name, &selector)?, lines).await,
+        QueueAction::Move { to } => drive(queues.begin_move(name, &to, selector)?, "moved", lines).await,
+        QueueAction::Replay => drive(queues.begin_replay(name, selector)?, "replayed", lines).await,
+        QueueAction::Purge => drive(queues.begin_purge(name, selector)?, "removed", lines).await,
     }
 }
 
-async fn peek(mut peek: Peek, limit: Option<u64>, body: PeekDetail, lines: &mut Socket) -> Result<Value, Failure> {
+async fn peek(mut peek: Peek, limit: Option<u64>, body: PeekDetail, lines: &mut JsonLines) -> Result<Value, Failure> {
     while let Some(found) = peek.step(limit.unwrap_or(u64::MAX), body).await? {
         match found {
             Some(message) => lines.send(&json!({ "item": message })).await?,
@@ -75,22 +64,22 @@ async fn peek(mut peek: Peek, limit: Option<u64>, body: PeekDetail, lines: &mut 
     Ok(json!({ "left": peek.left() }))
 }
 
-async fn export(view: &BridgeView, mut export: Export, lines: &mut Socket) -> Result<Value, Failure> {
+async fn export(view: &BridgeView, mut export: Export, lines: &mut JsonLines) -> Result<Value, Failure> {
     let guid = view.guid().to_string();
     lines.send(&json!({ "begin": { "queue": export.queue(), "queue_manager": guid } })).await?;
     while let Some((queue, records)) = export.step()? {
         if records.is_empty() {
             searching(lines).await?;
         }
-        for RoutedRecord { record, route } in records {
-            lines.send(&json!({ "item": record::write_from(&record, route, queue.clone()) })).await?;
+        for record in records {
+            lines.send(&json!({ "item": record::write_from(&record, queue.clone()) })).await?;
         }
     }
     Ok(json!({ "unreadable": export.unreadable() }))
 }
 
 /// Keeps the client, and the routes on this thread, going while no message matches.
-async fn searching(lines: &mut Socket) -> io::Result<()> {
+async fn searching(lines: &mut JsonLines) -> io::Result<()> {
     tokio::task::yield_now().await;
     lines.send(&json!({ "progress": "searching" })).await
 }
@@ -108,7 +97,7 @@ trait Operation {
 }
 
 /// Runs an operation until it ends or the client interrupts it. It is dropped, and so logged, before the client returns.
-async fn drive(mut operation: impl Operation, done: &str, lines: &mut Socket) -> Result<Value, Failure> {
+async fn drive(mut operation: impl Operation, done: &str, lines: &mut JsonLines) -> Result<Value, Failure> {
     loop {
         match operation.advance().await {
             Ok(true) => lines.send(&json!({ "progress": operation.progress() })).await?,

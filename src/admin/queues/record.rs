@@ -3,7 +3,7 @@
 use base64ct::{Base64, Encoding};
 use serde::{Deserialize, Serialize};
 
-use crate::bridge::{PulledPacket, Record, RecordReason, RoutedRecord};
+use crate::bridge::{PulledPacket, Record, RecordReason};
 
 /// A record as a line of JSON, on the control socket and in files.
 #[derive(Debug, Serialize, Deserialize)]
@@ -69,12 +69,12 @@ pub(crate) enum RecordError {
 
 /// Encodes a record as JSON.
 pub(crate) fn write(record: &Record) -> serde_json::Value {
-    write_from(record, None, None)
+    write_from(record, None)
 }
 
-/// Encodes a record with the names of its route and its queue.
-pub(super) fn write_from(record: &Record, route: Option<String>, queue: Option<String>) -> serde_json::Value {
-    let Record { priority, received_at, marks, reason, frame } = record;
+/// Encodes a record with the name of its queue.
+pub(super) fn write_from(record: &Record, queue: Option<String>) -> serde_json::Value {
+    let Record { priority, received_at, marks, reason, route, frame } = record;
     let (pulled, frame) = match PulledPacket::from_frame(frame) {
         Ok(PulledPacket { origin, lookup_id, arrived, packet }) => {
             (Some(PulledFrom { from: origin, lookup_id: lookup_id.to_string(), arrived }), packet)
@@ -86,7 +86,7 @@ pub(super) fn write_from(record: &Record, route: Option<String>, queue: Option<S
         received_at: *received_at,
         marks: *marks,
         route: route.clone().filter(|_| reason.is_none()),
-        reason: reason.clone().map(|reason| Failure { reason, route }),
+        reason: reason.clone().map(|reason| Failure { reason, route: route.clone() }),
         pulled,
         queue,
         crc32: format!("{:08x}", crc32fast::hash(&frame)),
@@ -98,10 +98,10 @@ pub(super) fn write_from(record: &Record, route: Option<String>, queue: Option<S
 
 /// Decodes and validates a record.
 pub(crate) fn read(line: &[u8]) -> Result<Record, RecordError> {
-    read_with_queue(line).map(|(routed, _)| routed.record)
+    read_with_queue(line).map(|(record, _)| record)
 }
 
-pub(super) fn read_with_queue(line: &[u8]) -> Result<(RoutedRecord, Option<String>), RecordError> {
+pub(super) fn read_with_queue(line: &[u8]) -> Result<(Record, Option<String>), RecordError> {
     let line: RecordLine = serde_json::from_slice(line)?;
     let RecordLine { priority, received_at, marks, reason, route, pulled, queue, crc32, frame } = line;
     let frame = Base64::decode_vec(&frame).map_err(|_| RecordError::Base64)?;
@@ -126,7 +126,7 @@ pub(super) fn read_with_queue(line: &[u8]) -> Result<(RoutedRecord, Option<Strin
             PulledPacket { origin, lookup_id, arrived, packet: frame.into() }.to_frame()
         }
     };
-    Ok((RoutedRecord { record: Record { priority, received_at, marks, reason, frame }, route }, queue))
+    Ok((Record { priority, received_at, marks, reason, route, frame }, queue))
 }
 
 #[cfg(test)]
@@ -136,8 +136,14 @@ mod tests {
     #[test]
     fn a_record_with_an_overlong_reason_is_refused() {
         let with = |words: usize| RecordReason { reason: "x".repeat(words), ..RecordReason::default() };
-        let record =
-            |reason| Record { priority: 3, received_at: 9, marks: 0, reason: Some(reason), frame: vec![0].into() };
+        let record = |reason| Record {
+            priority: 3,
+            received_at: 9,
+            marks: 0,
+            reason: Some(reason),
+            route: None,
+            frame: vec![0].into(),
+        };
         assert!(read(write(&record(with(MAX_REASON_BYTES))).to_string().as_bytes()).is_ok());
         assert!(
             read(write(&record(with(MAX_REASON_BYTES + 1))).to_string().as_bytes())
@@ -150,7 +156,7 @@ mod tests {
     #[test]
     fn a_pulled_record_has_its_origin_beside_the_original_bytes() {
         let frame = test_support::queued_packet::stored("win01", u64::MAX, 7, &[0, 255, 10]);
-        let record = Record { priority: 0, received_at: 9, marks: 0, reason: None, frame };
+        let record = Record { priority: 0, received_at: 9, marks: 0, reason: None, route: None, frame };
         let line = write(&record);
         assert_eq!((&line["frame"], &line["pulled"]["from"]), (&"AP8K".into(), &"win01".into()));
         let line = line.to_string();
@@ -164,7 +170,8 @@ mod tests {
     fn a_record_round_trips_and_a_damaged_one_is_refused() {
         let reason = RecordReason { origin: "q".to_owned(), class: 0xC004, reason: "\"why\"\n".to_owned(), at: 7 };
         for reason in [None, Some(reason)] {
-            let record = Record { priority: 7, received_at: 9, marks: 0xF, reason, frame: vec![0, 255, 10].into() };
+            let record =
+                Record { priority: 7, received_at: 9, marks: 0xF, reason, route: None, frame: vec![0, 255, 10].into() };
             let line = write(&record).to_string();
             assert_eq!(read(line.as_bytes()).unwrap(), record);
             for (was, is, what) in [

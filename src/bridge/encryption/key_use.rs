@@ -50,7 +50,7 @@ struct LastUse {
 }
 
 /// The use of one private key, as `status --json` shows it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct KeyUse {
     pub(crate) fingerprint: String,
     is_former: bool,
@@ -64,7 +64,7 @@ pub(crate) struct KeyUse {
     latest_senders: Vec<KeySender>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct KeySender {
     sender: String,
     last_used_s: u64,

@@ -7,7 +7,7 @@ use crate::config::{Placeholder, Route};
 
 /// Whether reasons may show labels and parts of bodies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Audience {
+pub enum Audience {
     /// The log and the control socket.
     Operator,
     /// HTTP.

@@ -7,7 +7,7 @@ use clap::Args;
 use msmq::wire::Guid;
 
 use super::error::RegistrationError;
-use crate::admin::socket::{ControlError, ask_process};
+use crate::admin::client::{ControlError, ask_process};
 use crate::bridge::PrivateKeyStatus;
 use crate::commands::context::CommandContext;
 use crate::commands::files;

@@ -6,12 +6,11 @@ use std::io::ErrorKind;
 use serde_json::json;
 
 use super::RetireArgs;
-use crate::admin::socket::ControlError;
+use crate::admin::client::{ControlError, ask_status};
 use crate::bridge::{KeyMatcher, KeyUse};
 use crate::commands::configuration::load_for_keys;
 use crate::commands::context::{CommandContext, Exit};
 use crate::commands::output::{CommandOutput, conclude};
-use crate::commands::status::ask_full_status;
 use crate::commands::store::StoreCommandError;
 use crate::commands::store::reading::read_store;
 use crate::config::reading::problem::Escaped;
@@ -103,7 +102,7 @@ async fn use_in_store(last: &LastCopy, state: &StatePaths) -> Result<Option<Stri
 
 /// Describes the senders that still use the key, if there are any. Only a running bridge knows them.
 async fn use_by_senders(last: &LastCopy, state: &StatePaths) -> Result<Option<String>, ControlError> {
-    let status = match ask_full_status(&state.socket).await {
+    let status = match ask_status(&state.socket).await {
         Err(ControlError::NotRunning { source, .. })
             if matches!(source.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) =>
         {
@@ -112,5 +111,5 @@ async fn use_by_senders(last: &LastCopy, state: &StatePaths) -> Result<Option<St
         status => status?,
     };
     let fingerprint = last.key.fingerprint().to_string();
-    Ok(status.key_use.iter().find(|key| key.fingerprint == fingerprint).and_then(KeyUse::recent_use))
+    Ok(status.key_use.iter().flatten().find(|key| key.fingerprint == fingerprint).and_then(KeyUse::recent_use))
 }

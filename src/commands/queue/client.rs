@@ -7,8 +7,10 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use crate::admin::client::{ControlClient, ControlError, ResponseLine, ask};
 use crate::admin::queues::order::QueueOrder;
-use crate::admin::socket::{ControlClient, ControlError, INTERRUPT, Request, ResponseLine, ask};
+use crate::admin::request::Request;
+use crate::admin::socket::INTERRUPT;
 use crate::bridge::QueueStatus;
 use crate::commands::progress::Progress;
 use crate::telemetry::text::counted;
@@ -17,16 +19,11 @@ use crate::telemetry::text::counted;
 const LAST_STEP: Duration = Duration::from_secs(5);
 
 pub(super) async fn queues(socket: &Path) -> Result<Vec<QueueStatus>, String> {
-    let answer = ask(socket, Request::QueueList).await.map_err(|error| error.to_string())?;
-    understood(answer, socket)
+    ask(socket, Request::QueueList).await.map_err(|error| error.to_string())
 }
 
 pub(super) async fn begin(socket: &Path, order: &QueueOrder) -> Result<ControlClient, String> {
-    let client = match order.to_released() {
-        Some(request) => ControlClient::begin(socket, &request).await,
-        None => ControlClient::begin(socket, order).await,
-    };
-    client.map_err(|error| error.to_string())
+    ControlClient::begin(socket, &Request::Queue(order.clone())).await.map_err(|error| error.to_string())
 }
 
 pub(super) async fn next(client: &mut ControlClient) -> Result<ResponseLine, String> {

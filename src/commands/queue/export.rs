@@ -9,7 +9,7 @@ use super::client::{self, Interruption};
 use super::export_file::ExportWriter;
 use super::job::QueueJob;
 use super::{Done, report};
-use crate::admin::socket::ResponseLine;
+use crate::admin::client::ResponseLine;
 use crate::bridge::OperationCounts;
 use crate::commands::context::CommandContext;
 use crate::commands::output::{CommandOutput, escaped_line};

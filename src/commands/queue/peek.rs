@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::job::QueueJob;
 use super::{Done, client};
+use crate::admin::client::ResponseLine;
 use crate::admin::queues::PeekedMessage;
-use crate::admin::socket::ResponseLine;
 use crate::commands::context::{CommandContext, Exit};
 use crate::commands::files::write_new_private;
 use crate::commands::output::write_escaped;

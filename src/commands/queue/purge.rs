@@ -8,8 +8,9 @@ use serde_json::json;
 use super::client::{self, Outcome};
 use super::job::QueueJob;
 use super::{Done, report};
+use crate::admin::client::ask;
 use crate::admin::queues::order::QueueOrder;
-use crate::admin::socket::ask;
+use crate::admin::request::Request;
 use crate::bridge::OperationCounts;
 use crate::commands::context::CommandContext;
 use crate::commands::output::{CommandOutput, escaped_line};
@@ -38,8 +39,9 @@ async fn confirm(order: &QueueOrder, socket: &Path, context: &mut CommandContext
     if !io::stdin().is_terminal() {
         return Err("purge deletes messages: add --yes when standard input is not a terminal".to_owned());
     }
-    let counts = ask(socket, QueueOrder { dry_run: true, ..order.clone() }).await.map_err(|error| error.to_string())?;
-    let what = counted(client::understood::<OperationCounts>(counts, socket)?.messages, "message");
+    let dry_run = Request::Queue(QueueOrder { dry_run: true, ..order.clone() });
+    let counts: OperationCounts = ask(socket, dry_run).await.map_err(|error| error.to_string())?;
+    let what = counted(counts.messages, "message");
     let _ = write!(context.err, "permanently remove {what} from {}? [y/N] ", Escaped(&order.queue));
     let _ = context.err.flush();
     let mut answer = String::new();

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use crate::admin::queues::PeekedMessage;
-use crate::bridge::{BodyForm, PeekRow, QueueStatus, ReadableBody};
+use crate::bridge::{BodyForm, QueueStatus, ReadableBody};
 use crate::commands::output::write_escaped;
 use crate::config::reading::problem::Escaped;
 use crate::telemetry::text::span;
@@ -27,9 +27,9 @@ pub(super) fn list(queues: &[QueueStatus]) -> String {
 impl PeekedMessage {
     /// Formats a peeked message. An undecodable packet is written as a hex dump that `mqbridge decode` can read.
     pub(super) fn to_text(&self) -> String {
-        let mut out = row(&self.row, self.stored_id.as_ref());
+        let mut out = row(self);
         if let Some(queue) = &self.queue {
-            let is_for_windows = self.row.origin.as_ref().is_some_and(|origin| origin.starts_with("outgoing:"));
+            let is_for_windows = self.origin.as_ref().is_some_and(|origin| origin.starts_with("outgoing:"));
             let without = if is_for_windows { "no route known" } else { "no route" };
             let route = self.route.as_ref().map_or_else(|| without.to_owned(), |route| format!("route {route}"));
             let _ = write_escaped!(out, "    {route}, now in {queue}");
@@ -38,7 +38,7 @@ impl PeekedMessage {
             let arrived = self.arrived_at.as_deref().unwrap_or("-");
             let _ = write_escaped!(out, "    pulled from {origin}, where it arrived at {arrived}");
         }
-        if let Some(why) = self.unreadable.as_ref().filter(|why| self.row.reason.as_ref() != Some(why)) {
+        if let Some(why) = self.unreadable.as_ref().filter(|why| self.reason.as_ref() != Some(why)) {
             let _ = writeln!(out, "    {}", Escaped(why));
         }
         out.extend(self.readable_body.as_ref().map(body));
@@ -76,12 +76,15 @@ fn body(body: &ReadableBody) -> String {
     out
 }
 
-fn row(row: &PeekRow, stored_id: Option<&String>) -> String {
+fn row(row: &PeekedMessage) -> String {
     let shown = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
     let mut out = String::new();
     let label = row.label.as_deref().unwrap_or_default();
-    let (id, delivery, sent) =
-        (shown(&row.message_id.as_ref().or(stored_id).cloned()), shown(&row.delivery), shown(&row.sent_at));
+    let (id, delivery, sent) = (
+        shown(&row.message_id.as_ref().or(row.stored_id.as_ref()).cloned()),
+        shown(&row.delivery),
+        shown(&row.sent_at),
+    );
     let _ = write_escaped!(out, "{id:<48}  {sent:<20}  {delivery:<13}  {:>9} bytes  {label:?}", row.bytes);
     if row.class.is_some() || row.reason.is_some() {
         let from = row.origin.as_ref().map_or_default(|origin| format!(" from {origin}"));
@@ -101,31 +104,27 @@ mod tests {
     fn a_packet_that_cannot_be_read_is_shown_as_a_dump_that_can_be_decoded() {
         let shown = "10000300".to_owned() + &"ab".repeat(14);
         let packet = BodyPreview { form: BodyForm::Hex, shown, bytes: 18, is_cut: true };
-        let shown = PeekedMessage {
-            row: PeekRow { bytes: 18, ..PeekRow::default() },
-            packet: Some(packet),
-            ..PeekedMessage::default()
-        };
+        let shown = PeekedMessage { bytes: 18, packet: Some(packet), ..PeekedMessage::default() };
         let text = shown.to_text();
         let dump: Vec<&str> = text.lines().filter(|line| line.contains("0000")).collect();
         assert_eq!(dump, ["    00000000: 10 00 03 00 ab ab ab ab ab ab ab ab ab ab ab ab", "    00000010: ab ab"]);
         assert!(text.contains("of 18 bytes"), "{text}");
         let json = serde_json::to_value(&shown).unwrap();
         assert_eq!((&json["bytes"], &json["packet"]["form"]), (&18.into(), &"hex".into()));
-        assert_eq!(serde_json::from_value::<PeekedMessage>(json).unwrap().row, shown.row);
+        assert_eq!(serde_json::from_value::<PeekedMessage>(json).unwrap().bytes, 18);
     }
 
     /// The fields of an imported message come from a file and can contain anything.
     #[test]
     fn message_text_cannot_inject_lines() {
-        let message = PeekRow {
+        let message = PeekedMessage {
             label: Some("a\nb".to_owned()),
             class: Some("NACK_DELETED".to_owned()),
             reason: Some("\u{1b}[31mred\nfake".to_owned()),
             origin: Some("\u{202e}queue".to_owned()),
-            ..PeekRow::default()
+            ..PeekedMessage::default()
         };
-        let text = row(&message, None);
+        let text = row(&message);
         assert_eq!(text.lines().count(), 2, "{text}");
         assert!(!text.contains(['\u{1b}', '\u{202e}']), "{text}");
     }

@@ -2,8 +2,8 @@
 
 use clap::Args;
 
-use crate::admin::resend::ResendRequest;
-use crate::admin::socket::ask;
+use crate::admin::client::ask;
+use crate::admin::request::Request;
 use crate::commands::configuration::{ConfigArgs, control_socket};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::CommandOutput;
@@ -27,7 +27,7 @@ impl ResendArgs {
             Ok(socket) => socket,
             Err(exit) => return exit,
         };
-        match ask(&socket, ResendRequest::RouteResend { route: self.route }).await {
+        match ask(&socket, Request::RouteResend { route: self.route }).await {
             Ok(answer) => {
                 let text = "the messages in doubt are sent as new ones; possible_duplicate in the log names them\n";
                 CommandOutput::new(text.to_owned(), answer).print(self.json, context.out);

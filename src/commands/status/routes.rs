@@ -4,18 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::{figure, oldest};
-use crate::bridge::{FullStatus, Problem, PullStatus, RouteBalance, RouteModes, SharedRoutes, StatusReport};
+use crate::bridge::{RouteBalance, Status};
 use crate::commands::layout::{Table, wrapped};
 use crate::telemetry::text::counted;
 
-pub(super) struct Routes<'a> {
-    pub(super) report: &'a StatusReport,
-    pub(super) problems: &'a [Problem],
-    pub(super) pulls: &'a [PullStatus],
-    pub(super) balances: &'a [RouteBalance],
-    pub(super) bridges: &'a SharedRoutes,
-    pub(super) modes: &'a RouteModes,
-}
+pub(super) struct Routes<'a>(pub(super) &'a Status);
 
 struct Row<'a> {
     name: &'a str,
@@ -54,26 +47,22 @@ fn shown_state<'a>(state: &'a str, role: Option<&'a String>) -> &'a str {
 }
 
 impl<'a> Routes<'a> {
-    pub(super) fn of(FullStatus { report, problems, pulls, balances, bridges, modes, .. }: &'a FullStatus) -> Self {
-        Self { report, problems, pulls, balances, bridges, modes }
-    }
-
     pub(super) fn needing_attention(&self) -> Vec<&'a str> {
         self.rows().iter().flatten().filter(|row| row.needs_attention()).map(|row| row.name).collect()
     }
 
     /// Returns the rows of the routes from MSMQ, and of those to MSMQ.
     fn rows(&self) -> [Vec<Row<'a>>; 2] {
-        let balances: BTreeMap<_, _> = self.balances.iter().map(|balance| (&balance.route, balance)).collect();
+        let balances: BTreeMap<_, _> = self.0.balances.iter().map(|balance| (&balance.route, balance)).collect();
         // One policy of the broker can concern all routes, and would hide the one that does not work.
-        let problems = self.problems.iter().filter(|problem| problem.kind != "broker-setting");
+        let problems = self.0.problems.iter().filter(|problem| problem.kind != "broker-setting");
         let in_problems: BTreeSet<_> = problems.flat_map(|problem| &problem.routes).collect();
-        let held_up: BTreeSet<_> = self.problems.iter().flat_map(|problem| &problem.sending_routes).collect();
+        let held_up: BTreeSet<_> = self.0.problems.iter().flat_map(|problem| &problem.sending_routes).collect();
         // Failed messages that went to an exchange stay in the balance, but need nothing from the bridge.
         let holds_failed =
-            self.report.queues.iter().any(|it| it.messages > 0 && ["sub-queue", "dead-letter"].contains(&&*it.kind));
+            self.0.queues.iter().any(|it| it.messages > 0 && ["sub-queue", "dead-letter"].contains(&&*it.kind));
         let routes_of = |kind| -> BTreeSet<_> {
-            self.problems.iter().filter(|problem| problem.kind == kind).flat_map(|problem| &problem.routes).collect()
+            self.0.problems.iter().filter(|problem| problem.kind == kind).flat_map(|problem| &problem.routes).collect()
         };
         let waits = [
             (&routes_of("connector"), "waits for broker"),
@@ -99,8 +88,8 @@ impl<'a> Routes<'a> {
     }
 
     fn rows_from_msmq(&self) -> Vec<Row<'a>> {
-        let pulls: BTreeMap<_, _> = self.pulls.iter().map(|pull| (&pull.route, &pull.state)).collect();
-        let rows = self.report.routes.iter().map(|route| Row {
+        let pulls: BTreeMap<_, _> = self.0.pulls.iter().map(|pull| (&pull.route, &pull.state)).collect();
+        let rows = self.0.routes.iter().map(|route| Row {
             name: &route.name,
             state: shown_state(&route.state, pulls.get(&route.name).copied()),
             balance: RouteBalance { route: route.name.clone(), ..RouteBalance::default() },
@@ -112,16 +101,15 @@ impl<'a> Routes<'a> {
     }
 
     fn row_without_route(&self) -> Option<Row<'a>> {
-        let balance = self.balances.iter().find(|balance| balance.route.is_empty() && balance.accepted > 0)?.clone();
+        let balance = self.0.balances.iter().find(|balance| balance.route.is_empty() && balance.accepted > 0)?.clone();
         Some(Row { name: "(no route)", state: "", balance, oldest: oldest(0, 0), reason: None, has_problem: false })
     }
 
     fn rows_to_msmq(&self) -> Vec<Row<'a>> {
-        let outgoing: BTreeMap<_, _> =
-            self.report.outgoing.iter().map(|it| (it.destination.to_lowercase(), it)).collect();
-        let rows = self.report.return_routes.iter().map(|route| {
+        let outgoing: BTreeMap<_, _> = self.0.outgoing.iter().map(|it| (it.destination.to_lowercase(), it)).collect();
+        let rows = self.0.return_routes.iter().map(|route| {
             let queue = outgoing.get(&route.destination.to_lowercase());
-            let own_role = self.bridges.get(&route.name).and_then(|bridges| Some(&bridges.first()?.role));
+            let own_role = self.0.bridges.get(&route.name).and_then(|bridges| Some(&bridges.first()?.role));
             let waiting = queue.map_or(0, |queue| queue.queue_messages);
             Row {
                 name: &route.name,
@@ -138,7 +126,7 @@ impl<'a> Routes<'a> {
     fn pulled_queues(&self) -> Table {
         let mut table = Table::new(2);
         table.heading(&["pulled queues", "state", "pulled", "given back", "repeated", "last waited"]);
-        for pull in self.pulls {
+        for pull in &self.0.pulls {
             table.row(&[
                 format!("  {}", pull.queue),
                 pull.state.clone(),
@@ -157,12 +145,12 @@ impl<'a> Routes<'a> {
 
     /// A column would leave too little room for the names.
     fn write_modes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let transparent = self.modes.iter().filter(|(_, mode)| *mode == "transparent");
+        let transparent = self.0.modes.iter().filter(|(_, mode)| *mode == "transparent");
         let transparent: Vec<_> = transparent.map(|(route, _)| route.as_str()).collect();
         let text = match transparent.len() {
-            _ if self.modes.is_empty() => return Ok(()),
+            _ if self.0.modes.is_empty() => return Ok(()),
             0 => "all routes are non-transparent".to_owned(),
-            count if count == self.modes.len() => "all routes are transparent".to_owned(),
+            count if count == self.0.modes.len() => "all routes are transparent".to_owned(),
             _ => format!("transparent routes: {}; the others are non-transparent", transparent.join(", ")),
         };
         write!(f, "\n{}", wrapped(&text))
@@ -171,7 +159,7 @@ impl<'a> Routes<'a> {
     /// Writes one line for all routes that have the same bridges in the same roles.
     fn write_bridges(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut groups = BTreeMap::<Vec<_>, Vec<_>>::new();
-        for (route, bridges) in self.bridges.iter().filter(|(_, bridges)| !bridges.is_empty()) {
+        for (route, bridges) in self.0.bridges.iter().filter(|(_, bridges)| !bridges.is_empty()) {
             let roles = bridges.iter().map(|bridge| format!("{} {}", bridge.name, bridge.role));
             groups.entry(roles.collect()).or_default().push(route.as_str());
         }
@@ -200,11 +188,11 @@ impl fmt::Display for Routes<'_> {
         write!(f, "{table}")?;
         self.write_modes(f)?;
         // Transactional messages for other machines stay with their senders, and so are in no balance.
-        if self.row_without_route().is_none() && self.report.rejected_without_route > 0 {
-            writeln!(f, "\n{} matched no route", counted(self.report.rejected_without_route, "message"))?;
+        if self.row_without_route().is_none() && self.0.rejected_without_route > 0 {
+            writeln!(f, "\n{} matched no route", counted(self.0.rejected_without_route, "message"))?;
         }
-        if self.report.final_acks_owed > 0 {
-            let owed = counted(self.report.final_acks_owed, "acknowledgment");
+        if self.0.final_acks_owed > 0 {
+            let owed = counted(self.0.final_acks_owed, "acknowledgment");
             writeln!(f, "\n{owed} of transactional messages not yet delivered to the senders")?;
         }
         write!(f, "{}", self.pulled_queues())?;

@@ -1,7 +1,7 @@
 //! Routes to MSMQ that sign and encrypt.
 
 use bytes::Bytes;
-use mqbridge::bridge::{Credentials, MoveRequest, ReplayRequest};
+use mqbridge::bridge::{Credentials, Selector};
 use mqbridge::security::{
     Authenticity, Certificate, Cipher, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, Provider, SenderIdentity,
     SignatureVersion,
@@ -14,6 +14,7 @@ use super::fixture::{ALL_KEYS, KeyedBridge, QUEUE, route_out};
 use super::{eventually, pass, until};
 use crate::harness::flaky_directory::Outage;
 use crate::harness::orders_route::replay;
+use crate::harness::queue_admin::MoveRequest;
 use crate::harness::vectors::{ANY_HASH, any_cipher, key, keyring};
 
 const SECRET: &str = "CANARY-91c4: nobody but the receiver reads this";
@@ -110,7 +111,7 @@ async fn signed_or_encrypted_messages_cannot_be_moved_to_another_machine() {
             rate: None,
             dry_run: false,
         };
-        let mut moving = setup.bridge.view().internal().begin_move(order).unwrap();
+        let mut moving = order.begin(setup.bridge.view().internal()).unwrap();
         while moving.step().await.unwrap() {}
         let tally = moving.tally().clone();
         drop(moving);
@@ -188,7 +189,10 @@ async fn no_plaintext_is_sent_when_the_machine_has_no_key() {
         setup.put(SECRET);
         setup.wait_for_failure(missing).await;
         assert!(!contains(&setup.disk(), &SECRET[..12]), "{destination} {keys}");
-        assert!(setup.bridge.view().report().outgoing.is_empty(), "{destination} {keys}");
+        assert!(
+            setup.bridge.view().status(mqbridge::bridge::Audience::Operator).outgoing.is_empty(),
+            "{destination} {keys}"
+        );
         let KeyedBridge { bridge, system, .. } = setup;
         bridge.stop().await.unwrap();
         assert_eq!((system.waiting("out"), system.refused("out").len()), (1, 0), "{destination} {keys}");
@@ -204,7 +208,10 @@ async fn a_route_resumes_when_the_key_becomes_available() {
     }
     setup.wait_for_failure("machine win-a has no key").await;
     // The route retries repeatedly but logs the failure once.
-    until("tries", || setup.bridge.view().figures().return_routes[0].reading.held >= 3).await;
+    until("tries", || {
+        setup.bridge.view().status(mqbridge::bridge::Audience::Operator).return_routes[0].metrics.reading.held >= 3
+    })
+    .await;
     assert_eq!(thread_log::take_lines(r#"event="route_failing""#).len(), 1);
     setup.give_keys(ALL_KEYS);
     let messages = setup.machine.wait_for(3).await;
@@ -272,7 +279,7 @@ async fn a_refused_reply_is_kept_encrypted_and_can_be_replayed_once_the_machine_
     setup.put_with(SECRET, |message| message.reply_to = Some(HERE.to_owned()));
     until("it is rejected", || setup.system.refused("out").len() == 1).await;
     setup.give_keys(ALL_KEYS);
-    let counts = replay(&setup.bridge, ReplayRequest::new("system$;unsendable")).await.unwrap();
+    let counts = replay(&setup.bridge, "system$;unsendable", Selector::default()).await.unwrap();
     assert_eq!(counts.messages, 1, "{counts:?}");
     assert_eq!(opened(&setup.machine.wait_for(1).await[0]).plaintext(), SECRET);
     assert!(!contains(&setup.disk(), &SECRET[..12]));

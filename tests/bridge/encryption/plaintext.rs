@@ -36,8 +36,14 @@ fn site(windows: &FakeQueueManager, uris: &[&str], connector: &str, routes: &[(&
 /// Puts a message into the route's queue, as if it had been pulled.
 async fn pull(running: &RunningBridge, form: &QueueForm) {
     let frame = stored(r"win01\private$\orders", 1, 1, &form.build());
-    let record =
-        Record { priority: 0, received_at: crate::harness::sender::now().into(), marks: 0, reason: None, frame };
+    let record = Record {
+        priority: 0,
+        received_at: crate::harness::sender::now().into(),
+        marks: 0,
+        reason: None,
+        route: None,
+        frame,
+    };
     assert_eq!(running.import(ORDERS, &[record]).await.unwrap().messages, 1);
 }
 

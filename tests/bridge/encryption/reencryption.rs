@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use connector_api::{Address, Body, Message, Value};
-use mqbridge::bridge::MoveRequest;
 use mqbridge::security::{
     Authenticity, BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, Provider, SignatureVersion,
 };
@@ -12,6 +11,7 @@ use test_support::thread_log;
 use super::fixture::{ALL_KEYS, KeyedBridge};
 use super::{eventually, until};
 use crate::harness::flaky_directory::Outage;
+use crate::harness::queue_admin::MoveRequest;
 use crate::harness::vectors::{ANY_HASH, any_cipher, key, keyring, message, sign};
 
 const SECRET: &[u8] = b"CANARY-5d20: nobody but the receiver reads this";
@@ -130,14 +130,17 @@ async fn a_message_for_a_retired_key_is_set_aside_and_decrypted_once_the_key_is_
     let setup = KeyedBridge::start(&route(""), ALL_KEYS).await;
     setup.system.disconnect("the test says so");
     setup.send(&[signed_and_encrypted(1), to_the_bridge(SECRET, 2)]).await;
-    until("both wait", || setup.bridge.view().report().routes[0].queue_messages == 2).await;
+    until("both wait", || {
+        setup.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].queue_messages == 2
+    })
+    .await;
     setup.bridge.keys().replace(Keyring::new(&key("qm-other-1024")), None);
     setup.system.reconnect();
     let arrived = setup.arrived(1).await;
     assert!(arrived[0].message_id.ends_with("\\2"), "the next one proceeds");
     let view = setup.bridge.view();
     let queues = view.internal();
-    let peek = |queue: &str| queues.peek(queue).unwrap().next(10).unwrap();
+    let peek = |queue: &str| crate::harness::queue_admin::peek(&setup.bridge, queue).unwrap();
     let row = eventually("it is set aside", || peek(r"private$\orders;failed").pop()).await;
     assert_eq!(row.message_id, Some(signed_and_encrypted(1).id().to_string()));
     assert_eq!(row.class.as_deref(), Some("NACK_BAD_ENCRYPTION"));
@@ -152,7 +155,7 @@ async fn a_message_for_a_retired_key_is_set_aside_and_decrypted_once_the_key_is_
         rate: None,
         dry_run: false,
     };
-    let mut back = queues.begin_move(order).unwrap();
+    let mut back = order.begin(queues).unwrap();
     while back.step().await.unwrap() {}
     let arrived = setup.arrived(2).await;
     assert_eq!(arrived[1].body, Body::Clear(SECRET.into()));
@@ -196,7 +199,11 @@ async fn a_receiver_without_a_key_is_named_as_the_reason() {
         setup.wait_for_failure(reason).await;
         let orders = Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() };
         assert_eq!(setup.system.take(&orders), []);
-        assert_eq!(setup.bridge.view().report().routes[0].queue_messages, 2, "{reason}");
+        assert_eq!(
+            setup.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].queue_messages,
+            2,
+            "{reason}"
+        );
     }
 }
 

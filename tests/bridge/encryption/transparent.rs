@@ -159,7 +159,17 @@ async fn invalid_security_headers_are_refused() {
         put(&setup, &sent, headers);
         eventually(name, || setup.system.refused("out").pop()).await;
     }
-    assert_eq!(setup.bridge.view().report().outgoing.iter().map(|queue| queue.queue_messages).sum::<u64>(), 0);
+    assert_eq!(
+        setup
+            .bridge
+            .view()
+            .status(mqbridge::bridge::Audience::Operator)
+            .outgoing
+            .iter()
+            .map(|queue| queue.queue_messages)
+            .sum::<u64>(),
+        0
+    );
 }
 
 fn encrypt(message: &mut UserMessage) {

@@ -54,7 +54,13 @@ async fn a_slow_purge_of_messages_that_are_withdrawn_meanwhile_counts_each_once(
     let [route, ..] = OUTWARD;
     let site = Site::start(0).await.take(Step::MachineOn(false)).await;
     let mut site = site.take(Step::Publish(route, vec![Published::Good; 3])).await;
-    let mut purge = site.running.bridge.view().internal().begin_purge(&site.outgoing(route)).unwrap();
+    let mut purge = site
+        .running
+        .bridge
+        .view()
+        .internal()
+        .begin_purge(&site.outgoing(route), mqbridge::bridge::Selector::default())
+        .unwrap();
     site.model.purged.extend(site.numbers_in(&site.outgoing(route)));
     let mut step = Box::pin(purge.step());
     if futures_util::poll!(&mut step).is_pending() {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use mqbridge::bridge::{MoveRequest, Record};
+use mqbridge::bridge::Record;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
 use crate::harness::orders_route::{FAILED, ORDERS, between, message, orders, send};
+use crate::harness::queue_admin::MoveRequest;
 use crate::harness::setup::{RunningBridge, Setup};
 
 const QUEUES: [&str; 4] = [ORDERS, FAILED, r"private$\orders;later", r"system$;deadletter"];

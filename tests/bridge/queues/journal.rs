@@ -28,8 +28,10 @@ async fn confirmed_messages_are_journaled_and_can_be_replayed() {
     assert_eq!(running.ordinals(JOURNAL), (1..=100).collect::<Vec<_>>());
     assert_eq!(running.peek(JOURNAL)[0].reason, None);
     let before = arrived(&setup).len();
-    let tally =
-        running.order(mqbridge::bridge::MoveRequest { limit: Some(3), ..between(JOURNAL, ORDERS) }).await.unwrap();
+    let tally = running
+        .order(crate::harness::queue_admin::MoveRequest { limit: Some(3), ..between(JOURNAL, ORDERS) })
+        .await
+        .unwrap();
     assert_eq!(tally.messages, 3);
     until("they arrive again", || arrived(&setup)[before..] == [1, 2, 3]).await;
     assert_eq!(marked(&setup)[before..], [true; 3], "their consumers have had them");
@@ -118,7 +120,7 @@ async fn the_journal_of_a_converting_route_gives_windows_the_original_bytes() {
         running.wait_for_depth(JOURNAL, 8).await;
         assert!(setup.system.arrived().iter().all(|it| it.headers.get("msmq-body-form").is_some()));
 
-        let dry_run = mqbridge::bridge::MoveRequest { dry_run: true, ..between(JOURNAL, "back") };
+        let dry_run = crate::harness::queue_admin::MoveRequest { dry_run: true, ..between(JOURNAL, "back") };
         assert_eq!(running.order(dry_run).await.unwrap().messages, 8);
         let target =
             if delivery == "recoverable" { format!("outgoing:{}", machine.queue("orders")) } else { "back".into() };

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use connector_api::memory::PublishResponse;
-use mqbridge::bridge::{MoveRequest, QueueError};
+use mqbridge::bridge::QueueError;
 use msmq::wire::{Frame, UserMessage};
 use test_support::machine::FakeQueueManager;
 
 use super::until;
 use crate::harness::orders_route::{FAILED, ORDERS, arrived, between, marked, message, orders, route, send, to, treat};
+use crate::harness::queue_admin::MoveRequest;
 use crate::harness::setup::{Setup, incoming};
 
 const LATER: &str = r"private$\orders;later";
@@ -132,7 +133,7 @@ async fn a_stop_ends_a_slow_move_and_loses_nothing() {
     let running = setup.start().await;
     send(&running, (1..=200).map(message)).await;
     let view = running.bridge.view();
-    let mut shift = view.internal().begin_move(MoveRequest { rate: Some(1), ..between(ORDERS, LATER) }).unwrap();
+    let mut shift = MoveRequest { rate: Some(1), ..between(ORDERS, LATER) }.begin(view.internal()).unwrap();
     let moving = tokio::spawn(async move {
         while shift.step().await? {}
         Ok::<_, QueueError>(())
@@ -248,7 +249,7 @@ async fn invalid_moves_are_refused_with_a_clear_error() {
         r"DIRECT=OS:bridge01\private$\orders",
         r"DIRECT=TCP:127.0.0.1\private$\orders",
     ] {
-        assert!(running.bridge.view().internal().peek(spelling).is_ok(), "{spelling}");
+        assert!(crate::harness::queue_admin::peek(&running.bridge, spelling).is_ok(), "{spelling}");
     }
     running.bridge.stop().await.unwrap();
 }

@@ -1,7 +1,7 @@
 //! Refused messages are kept, and a replay checks them again.
 
 use bytes::Bytes;
-use mqbridge::bridge::ReplayRequest;
+use mqbridge::bridge::Selector;
 use msmq::wire::{MessageClass, UserHeader, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::transactional_sender::TransactionalSender;
@@ -166,14 +166,13 @@ async fn a_dry_run_a_filter_and_a_limit_move_only_what_they_say() {
     let running = setup.start().await;
     send(&running, (1..=300).map(message)).await;
     let running = restart(running, &setup, "", &[orders("", "")]).await;
-    let mut request = ReplayRequest::new(REFUSED);
-    (request.conditions, request.dry_run) = (vec!["label=even".parse().unwrap()], true);
-    assert_eq!(replay(&running.bridge, request.clone()).await.unwrap().messages, 150);
+    let mut request = Selector { filters: vec!["label=even".parse().unwrap()], dry_run: true, ..Selector::default() };
+    assert_eq!(replay(&running.bridge, REFUSED, request.clone()).await.unwrap().messages, 150);
     assert_eq!(running.depth(REFUSED), 300);
 
     (request.limit, request.rate, request.dry_run) = (Some(5), Some(10), false);
     let began = tokio::time::Instant::now();
-    assert_eq!(replay(&running.bridge, request).await.unwrap().messages, 5);
+    assert_eq!(replay(&running.bridge, REFUSED, request).await.unwrap().messages, 5);
     assert!(began.elapsed().as_millis() >= 400, "ten a second");
     running.wait_for_balance("orders", [5, 5, 0, 0, 0]).await;
     assert_eq!(arrived(&setup), [2, 4, 6, 8, 10]);

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use connector_api::memory::PublishResponse;
-use mqbridge::bridge::MoveRequest;
 use msmq::net::Clock;
 use msmq::wire::{DirectField, MessageClass, QueueField, UserHeader, UserMessage, WideText};
 use test_support::machine::FakeQueueManager;
@@ -15,6 +14,7 @@ use super::{eventually, pass, until};
 use crate::harness::orders_route::{
     FAILED, ORDERS, arrived, asking, between, classes, message, orders, ordinal, route, send, to, transactional, treat,
 };
+use crate::harness::queue_admin::MoveRequest;
 use crate::harness::setup::{RunningBridge, Setup};
 
 const DEAD_LETTERS: &str = r"system$;deadletter";

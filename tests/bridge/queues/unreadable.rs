@@ -63,15 +63,14 @@ async fn an_unreadable_packet_is_set_aside_on_its_third_arrival_and_later_ones_p
     assert!(reason.contains(&format!("127.0.0.1, queue manager {}", sender.machine.guid)), "{reason}");
     assert_eq!((row.origin.as_deref(), row.bytes), (Some(ORDERS), packet.len() as u64));
     assert_eq!(row.message_id, Some(message(7).id().to_string()), "what can be read of it is shown");
-    let view = running.bridge.view();
-    let shown = view.internal().peek(UNREADABLE).unwrap().next_with_packets(10).unwrap();
-    let beginning = shown[0].1.as_ref().unwrap();
+    let shown = running.peek(UNREADABLE);
+    let beginning = shown[0].packet.as_ref().unwrap();
     assert_eq!(beginning.form, BodyForm::Hex);
     assert!(beginning.shown.starts_with("1000"), "{}", beginning.shown);
     let records = running.export(UNREADABLE);
     assert_eq!(records[0].frame, packet, "byte for byte");
     for (disclosure, shown) in [(Disclosure::Nothing, None), (Disclosure::Beginning(4), Some("10000300"))] {
-        let queues = view.internal().set_aside(disclosure);
+        let queues = running.bridge.view().internal().set_aside(disclosure);
         let queue = queues.iter().find(|queue| queue.name == UNREADABLE).unwrap();
         assert_eq!((queue.kind.as_str(), queue.messages), ("dead-letter", 1));
         assert_eq!(queue.newest[0].body.as_ref().map(|body| body.shown.as_str()), shown, "on the status page");

@@ -109,12 +109,17 @@ impl RunningBridge {
     }
 
     pub(crate) fn route(&self, name: &str) -> Option<RouteStatus> {
-        self.bridge.view().report().routes.into_iter().find(|route| route.name == name)
+        self.bridge
+            .view()
+            .status(mqbridge::bridge::Audience::Operator)
+            .routes
+            .into_iter()
+            .find(|route| route.name == name)
     }
 
     /// Returns the peer address and received message count of each open session.
     pub(crate) fn sessions(&self) -> Vec<(String, u64)> {
-        let report = self.bridge.view().report();
+        let report = self.bridge.view().status(mqbridge::bridge::Audience::Operator);
         report.sessions.into_iter().map(|session| (session.peer, session.received_messages)).collect()
     }
 }

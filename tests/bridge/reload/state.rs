@@ -29,7 +29,7 @@ async fn messages_of_a_removed_route_wait_for_its_successor() {
     assert_eq!((queue().kind.as_str(), queue().messages), ("no-route", 10));
     // New messages are refused, as for any unknown queue.
     send(&mut dialed, "orders", 11..=12).await;
-    assert_eq!(running.bridge.view().report().rejected_without_route, 2);
+    assert_eq!(running.bridge.view().status(mqbridge::bridge::Audience::Operator).rejected_without_route, 2);
     setup.system.reconnect();
     setup.route("again", "orders", "", "");
     running.reload(&setup).await.unwrap();
@@ -52,7 +52,14 @@ async fn the_metrics_of_a_removed_route_end_once_its_queues_are_empty() {
     setup.remove("other");
     setup.route("last", "last", "", "");
     running.reload(&setup).await.unwrap();
-    let queues = running.bridge.view().figures().queues.into_iter().map(|queue| queue.name);
+    let queues = running
+        .bridge
+        .view()
+        .status(mqbridge::bridge::Audience::Operator)
+        .metrics
+        .queues
+        .into_iter()
+        .map(|queue| queue.name);
     let queues: Vec<_> = queues.filter(|name| name.starts_with("private$")).collect();
     assert_eq!(queues, [r"private$\last", r"private$\other"]);
     running.bridge.stop().await.unwrap();
@@ -174,7 +181,14 @@ async fn a_changed_connector_restarts_only_its_own_routes() {
     setup.remove("two");
     let changes = running.reload(&setup).await.unwrap();
     assert_eq!(changes.connectors.removed, ["second"]);
-    let connectors: Vec<_> = running.bridge.view().report().connectors.into_iter().map(|one| one.name).collect();
+    let connectors: Vec<_> = running
+        .bridge
+        .view()
+        .status(mqbridge::bridge::Audience::Operator)
+        .connectors
+        .into_iter()
+        .map(|one| one.name)
+        .collect();
     assert_eq!(connectors, ["memory"]);
     running.bridge.stop().await.unwrap();
 }
@@ -190,12 +204,18 @@ async fn metrics_follow_the_current_routes_and_connectors() {
     setup.route("two", "two", "", "connector = \"second\"");
     running.reload(&setup).await.unwrap();
     let view = running.bridge.view();
-    let figures = view.figures();
+    let figures = view.status(mqbridge::bridge::Audience::Operator);
     let names: Vec<_> = figures.routes.iter().map(|route| route.name.as_str()).collect();
     assert_eq!(names, ["one", "two"]);
-    let refused = figures.refusals.iter().filter(|(refusal, count)| refusal.route == "two" && **count == 0);
+    let refused = figures.metrics.refusals.iter().filter(|(refusal, count)| refusal.route == "two" && **count == 0);
     assert_eq!(refused.count(), mqbridge::bridge::RefusalCode::ALL.len());
-    let second = || view.figures().connectors.into_iter().find(|connector| connector.name == "second").unwrap();
+    let second = || {
+        view.status(mqbridge::bridge::Audience::Operator)
+            .connectors
+            .into_iter()
+            .find(|connector| connector.name == "second")
+            .unwrap()
+    };
     until("it is connected", || second().is_up).await;
     // Let the task that monitors the connection run between the steps.
     let a_moment = || tokio::time::sleep(std::time::Duration::from_millis(100));
@@ -207,9 +227,9 @@ async fn metrics_follow_the_current_routes_and_connectors() {
     setup.process("", "");
     setup.remove("two");
     running.reload(&setup).await.unwrap();
-    let figures = view.figures();
+    let figures = view.status(mqbridge::bridge::Audience::Operator);
     assert_eq!(figures.routes.len(), 1);
-    assert!(figures.refusals.keys().all(|refusal| refusal.route != "two"));
+    assert!(figures.metrics.refusals.keys().all(|refusal| refusal.route != "two"));
     assert!(figures.connectors.iter().all(|connector| connector.name == "memory"));
     running.bridge.stop().await.unwrap();
 }
@@ -241,12 +261,12 @@ async fn an_operator_moves_messages_while_the_route_changes() {
     let mut dialed = sender::connect(running.address).await.unwrap();
     setup.system.disconnect("the test says so");
     send(&mut dialed, "orders", 1..=1000).await;
-    let order = mqbridge::bridge::MoveRequest {
+    let order = crate::harness::queue_admin::MoveRequest {
         from: r"private$\orders".to_owned(),
         to: r"private$\orders;later".to_owned(),
         ..Default::default()
     };
-    let mut moving = running.bridge.view().internal().begin_move(order).unwrap();
+    let mut moving = order.begin(running.bridge.view().internal()).unwrap();
     let moved = tokio::spawn(async move {
         while moving.step().await.unwrap() {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;

@@ -202,8 +202,8 @@ async fn wait_for_in_flight(running: &RunningBridge, count: u32) {
 }
 
 fn in_flight(running: &RunningBridge) -> u32 {
-    let routes = running.bridge.view().figures().routes;
-    routes.iter().map(|route| u32::try_from(route.reading.in_flight).unwrap()).sum()
+    let routes = running.bridge.view().status(mqbridge::bridge::Audience::Operator).routes;
+    routes.iter().map(|route| u32::try_from(route.metrics.reading.in_flight).unwrap()).sum()
 }
 
 /// Blocks the disk's syncs until it is released.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use connector_api::IncomingMessage;
 use mqbridge::admin::page::{Hosts, Page, PageOptions};
-use mqbridge::bridge::{Disclosure, ReplayRequest};
+use mqbridge::bridge::{Disclosure, Selector};
 use mqbridge::store::{Store, StoreOptions};
 use msmq::net::Clock;
 use msmq::wire::{AckRequest, Guid, MessageClass, MessageId, QueueField, UserMessage};
@@ -98,7 +98,7 @@ impl Site {
     }
 
     async fn replay(&self, queue: &str) -> u64 {
-        let mut replay = self.bridge.bridge.view().internal().begin_replay(ReplayRequest::new(queue)).unwrap();
+        let mut replay = self.bridge.bridge.view().internal().begin_replay(queue, Selector::default()).unwrap();
         while replay.step().await.unwrap() {}
         assert!(replay.counts().skipped.is_empty(), "{:?}", replay.counts());
         replay.counts().messages

@@ -1,11 +1,12 @@
 //! An operator resends dead letters to their original destination.
 
-use mqbridge::bridge::{MoveRequest, OperationCounts};
+use mqbridge::bridge::OperationCounts;
 use msmq::wire::{MessageClass, UserMessage};
 
 use super::acknowledgments::send_as;
 use super::transactional::setup;
 use super::{body, bridge_to_offline_machine, until};
+use crate::harness::queue_admin::MoveRequest;
 use crate::harness::setup::RunningBridge;
 use crate::harness::transactional_receiver::{depth, final_ack, header, order_ack, put};
 
@@ -13,7 +14,7 @@ const DEADXACT: &str = "system$;deadxact";
 
 async fn shift(bridge: &RunningBridge, from: &str, to: &str, limit: Option<u64>) -> OperationCounts {
     let order = MoveRequest { from: from.to_owned(), to: to.to_owned(), limit, ..MoveRequest::default() };
-    let mut moving = bridge.bridge.view().internal().begin_move(order).unwrap();
+    let mut moving = order.begin(bridge.bridge.view().internal()).unwrap();
     while moving.step().await.unwrap() {}
     moving.tally().clone()
 }

@@ -112,7 +112,7 @@ async fn a_message_without_a_route_is_not_reported_as_a_success() {
         assert_eq!(exit, Exit::Done, "{text}");
         assert!(text.ends_with(" (stored or refused)\n") && text.lines().count() == 1, "{text}");
     }
-    let status = mqbridge::commands::status::render(&bridge.report());
+    let status = mqbridge::commands::status::render(bridge.report());
     assert!(status.contains("\n1 message matched no route\n"), "{status}");
 
     let (exit, text) = send(&bridge, "plain", "--wait-final --count 3 --delivery express").await;

@@ -140,7 +140,10 @@ async fn unacknowledged_messages_are_resent_when_the_timer_expires() {
     }
     until("the session acknowledgment has settled them", || setup.system.unsettled("out") == 0).await;
     assert_eq!(depths(&bridge), [3, 0, 0, 0], "the copies wait for the order acknowledgment");
-    until("they are counted", || bridge.bridge.view().figures().outward.resent == 4 * 3).await;
+    until("they are counted", || {
+        bridge.bridge.view().status(mqbridge::bridge::Audience::Operator).metrics.outward.resent == 4 * 3
+    })
+    .await;
     let last = machine.inbox.messages().pop().unwrap();
     send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &last)]).await;
     assert_eq!(depths(&bridge), [0; 4]);
@@ -294,7 +297,7 @@ async fn a_final_acknowledgment_settles_the_message_whenever_it_arrives() {
                 send_as(machine.guid, bridge.address, std::slice::from_ref(&order)).await;
                 assert_eq!(depths(&bridge), [0, 1, 0, 0]);
                 assert_eq!(bridge.report().outgoing[0].final_acks_awaited, 1);
-                assert_eq!(bridge.bridge.view().figures().final_acks_awaited, 1);
+                assert_eq!(bridge.report().outgoing[0].final_acks_awaited, 1);
             }
             if dies {
                 machine.switch_off().await;

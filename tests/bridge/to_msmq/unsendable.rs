@@ -1,7 +1,7 @@
 //! Deliveries that cannot be sent are kept, and messages to Windows are replayed to where their route now sends them.
 
 use connector_api::{IncomingMessage, Value};
-use mqbridge::bridge::ReplayRequest;
+use mqbridge::bridge::Selector;
 use test_support::machine::FakeQueueManager;
 use test_support::wait::{rejections, until};
 
@@ -40,9 +40,8 @@ async fn a_rejected_delivery_is_kept_and_a_replay_translates_it_again() {
     assert!(counts.messages == 0 && counts.skipped.keys().all(|why| why.contains("no destination")), "{counts:?}");
 
     let running = restart(running, &setup, route(&machine.queue("q"), "", "")).await;
-    let mut dry_run = ReplayRequest::new(UNSENDABLE);
-    dry_run.dry_run = true;
-    assert_eq!(replay(&running.bridge, dry_run).await.unwrap().messages, 2);
+    let dry_run = Selector { dry_run: true, ..Selector::default() };
+    assert_eq!(replay(&running.bridge, UNSENDABLE, dry_run).await.unwrap().messages, 2);
     assert!(running.report().outgoing.is_empty() && running.depth(UNSENDABLE) == 2);
     assert_eq!(running.replay(UNSENDABLE).await.messages, 2);
     let messages = machine.wait_for(2).await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use connector_api::Address;
 use connector_api::memory::PublishResponse;
-use mqbridge::bridge::{MoveRequest, ReloadInput};
+use mqbridge::bridge::ReloadInput;
 use mqbridge::store::Store;
 use msmq::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserKind};
 use test_support::machine::FakeQueueManager;
@@ -16,6 +16,7 @@ use test_support::wait::pass;
 use super::sequencing::{arrived, numbers, read};
 use super::until;
 use crate::harness::bridge;
+use crate::harness::queue_admin::MoveRequest;
 use crate::harness::setup::{RunningBridge, Setup, inward};
 
 struct AckModeFixture {
@@ -50,7 +51,9 @@ impl AckModeFixture {
         for number in 1..=messages {
             scene.sender.throw(&scene.sender.message(number - 1, number)).await;
         }
-        let in_flight = || scene.running.bridge.view().figures().routes[0].reading.in_flight;
+        let in_flight = || {
+            scene.running.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].metrics.reading.in_flight
+        };
         until("they are published", || in_flight() == u64::from(messages)).await;
         scene
     }
@@ -132,7 +135,7 @@ async fn rule_9_an_operator_cannot_access_a_message_with_an_unconfirmed_publish(
     let scene = AckModeFixture::with_head("confirmed", 64).await;
     let (from, to) = (r"private$\orders".to_owned(), r"private$\orders;later".to_owned());
     let order = MoveRequest { from, to, conditions: Vec::new(), limit: Some(10), rate: None, dry_run: false };
-    let mut moving = scene.running.bridge.view().internal().begin_move(order).unwrap();
+    let mut moving = order.begin(scene.running.bridge.view().internal()).unwrap();
     let broker = async {
         scene.assert_no_order_ack().await;
         scene.setup.system.drop_connections("restarted");

@@ -364,7 +364,12 @@ impl ScenarioRun {
                 setup.system.reconnect();
             }
             ScenarioEvent::Purged => {
-                let mut purge = running.bridge.view().internal().begin_purge(r"private$\orders").unwrap();
+                let mut purge = running
+                    .bridge
+                    .view()
+                    .internal()
+                    .begin_purge(r"private$\orders", mqbridge::bridge::Selector::default())
+                    .unwrap();
                 while purge.step().await.unwrap() {}
             }
         }

@@ -39,7 +39,7 @@ async fn a_message_for_an_unknown_name_stays_with_its_sender_until_the_name_is_c
     sender.wait_for_order(50).await;
     sender.wait_for_finals(&read(50..=50)).await;
     assert_eq!((sender.ordered(), arrived(&setup)), (vec![50], numbers([50])));
-    let refused = bridge.bridge.view().report().rejected_without_route;
+    let refused = bridge.bridge.view().status(mqbridge::bridge::Audience::Operator).rejected_without_route;
     assert_eq!(refused, 3);
 
     rename(&setup, &bridge, "accept_as = [\"shop.corp.example\"]").await;

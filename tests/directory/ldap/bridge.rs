@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use connector_api::memory::MemoryBroker;
-use mqbridge::bridge::{Bridge, BridgeParts, ReplayRequest};
+use mqbridge::bridge::{Bridge, BridgeParts, Selector};
 use mqbridge::directory::cached::CachedDirectory;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
@@ -96,7 +96,7 @@ impl LdapBridge {
     /// Waits until the queues are empty and returns the number of accepted messages.
     pub(crate) async fn taken(&self) -> usize {
         let waiting = || {
-            let queues = self.bridge.view().report().queues;
+            let queues = self.bridge.view().status(mqbridge::bridge::Audience::Operator).queues;
             queues.iter().filter(|queue| queue.kind == "route").map(|queue| queue.messages).sum::<u64>()
         };
         until("nothing waits", || waiting() == 0).await;
@@ -161,7 +161,7 @@ async fn a_user_with_damaged_certificates_does_not_block_others() {
     // For unsigned messages the access check trusts the sender ID and does not read the certificates.
     setup.send_messages(&[message(1, &mallory), signed(2, &mallory), message(3, &alice())]).await.unwrap();
     assert_eq!(setup.taken().await, 2);
-    let report = setup.bridge.view().report();
+    let report = setup.bridge.view().status(mqbridge::bridge::Audience::Operator);
     assert_eq!(report.routes.iter().map(|route| route.rejected_messages).collect::<Vec<_>>(), [1]);
     setup.bridge.stop().await.unwrap();
 }
@@ -176,8 +176,8 @@ async fn senders_are_authorized_by_the_domain_and_wait_while_it_is_down() {
         assert!(setup.send(number, &alice()).await.is_err(), "it was decided");
     }
     assert_eq!(setup.taken().await, 0);
-    let figures = || setup.bridge.view().figures().directory.unwrap();
-    assert!(!figures().is_up);
+    let figures = || setup.bridge.view().status(mqbridge::bridge::Audience::Operator).directory.unwrap();
+    assert_eq!(figures().state, "unreachable");
     server.set_down(false);
     setup.forget().await;
     // Alice is authorized through a group in the queue's descriptor. This resends the first message.
@@ -242,7 +242,7 @@ async fn a_message_that_failed_within_its_senders_logon_hours_can_be_replayed_ou
     by_day.setup.clock = Some(Clock::start().off_by(&HALF_A_DAY));
     let at_night = by_day.restart(&server, "").await;
     at_night.send(2, &alice()).await.unwrap();
-    let replayed = replay(&at_night.bridge, ReplayRequest::new("failed")).await.unwrap();
+    let replayed = replay(&at_night.bridge, "failed", Selector::default()).await.unwrap();
     assert_eq!((replayed.messages, at_night.taken().await), (1, 1), "{replayed:?}");
     assert!(replayed.skipped.keys().any(|why| why.contains("may not log on at this hour")), "{replayed:?}");
     at_night.bridge.stop().await.unwrap();
@@ -256,7 +256,7 @@ async fn a_replay_applies_the_list_of_the_queues_object_only_if_that_has_changed
         let setup = LdapBridge::start(&server).await;
         setup.system.disconnect("the broker is down");
         setup.send(1, &alice()).await.unwrap();
-        let mut moving = setup.bridge.view().internal().begin_move(between("orders", "orders;failed")).unwrap();
+        let mut moving = between("orders", "orders;failed").begin(setup.bridge.view().internal()).unwrap();
         while moving.step().await.unwrap() {}
         let list = crate::harness::domain_objects::descriptor(&allowed);
         // Alice has left her group.
@@ -266,7 +266,7 @@ async fn a_replay_applies_the_list_of_the_queues_object_only_if_that_has_changed
             queue.or_else(|| search.wants("tokenGroups").then(groups)).map(|it| ScriptedResponse::Entries(vec![it]))
         }));
         setup.forget().await;
-        assert_eq!(replay(&setup.bridge, ReplayRequest::new("failed")).await.unwrap().messages, replayed, "{allowed}");
+        assert_eq!(replay(&setup.bridge, "failed", Selector::default()).await.unwrap().messages, replayed, "{allowed}");
         setup.bridge.stop().await.unwrap();
     }
 }

@@ -33,11 +33,11 @@ fn without_object() -> impl Fn(&LdapRequest) -> ScriptedResponse + Send + Sync {
 }
 
 fn refused(setup: &LdapBridge) -> u64 {
-    setup.bridge.view().report().routes[0].rejected_messages
+    setup.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].rejected_messages
 }
 
 fn names(setup: &LdapBridge) -> String {
-    setup.bridge.view().report().routes[0].format_names.join(" ")
+    setup.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].format_names.join(" ")
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,6 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::Path;
 
-use mqbridge::config::Config;
 use mqbridge::directory;
 use toml::{Table, Value};
 

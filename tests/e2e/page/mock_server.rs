@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use mqbridge::admin::page::{EVERY, HTML, History, ICON, KEPT, PageStatus, SCRIPT, STYLE, SetAside};
-use mqbridge::bridge::StatusReport;
+use mqbridge::bridge::Status;
 use msmq::Moment;
 use serde_json::{Value, json};
 
@@ -82,7 +82,7 @@ fn answer(mut stream: TcpStream, scene: &Mutex<StatusScenario>, passed: Duration
         "/page.js" => ("text/javascript; charset=utf-8", SCRIPT.to_owned()),
         "/icon.svg" => ("image/svg+xml", ICON.to_owned()),
         "/status.json" => {
-            let mut status = serde_json::to_value(status(scene, passed)).unwrap();
+            let mut status = status(scene, passed);
             status["problems"] = problems(scene, &status);
             status["pulls"] = json!([]);
             status["balances"] = balances(&status);
@@ -168,7 +168,7 @@ impl SimulatedTraffic {
     }
 
     /// Returns the simulated status report `more` seconds after the last sample.
-    fn report(&self, more: f64) -> StatusReport {
+    fn report(&self, more: f64) -> Status {
         let whole = |count: f64| count as u64;
         let orders = whole(10_482_113.0 + self.orders + more * 47.0);
         let (shipping_in, shipping_out) = (whole(self.shipping.0 + more * 10.0), whole(self.shipping.1));
@@ -276,7 +276,7 @@ impl SimulatedTraffic {
 pub(crate) const HOSTILE: &str =
     "<img src=x onerror=\"document.title='caught'\"><script>document.title='caught'</script>'\"&amp;\u{202e}";
 
-fn status(scene: StatusScenario, passed: Duration) -> PageStatus {
+fn status(scene: StatusScenario, passed: Duration) -> Value {
     let mut load = SimulatedTraffic::default();
     (0..=KEPT as u64).for_each(|slot| load.go_on(slot));
     let mut report = load.report(passed.as_secs_f64());
@@ -306,14 +306,14 @@ fn status(scene: StatusScenario, passed: Duration) -> PageStatus {
     }
     (report.ready, report.not_ready) = (false, not_ready);
     let at = 1_796_008_365 + passed.as_secs();
-    PageStatus {
-        at: jiff::Timestamp::from_second(at.try_into().unwrap()).unwrap().to_string(),
-        uptime_ms: UPTIME * 1000 + passed.as_millis() as u64,
-        report,
-    }
+    let mut page = PageStatus::default();
+    page.at = jiff::Timestamp::from_second(at.try_into().unwrap()).unwrap().to_string();
+    page.uptime_ms = UPTIME * 1000 + passed.as_millis() as u64;
+    page.status = report;
+    json!(page)
 }
 
-fn add_busy_routes(report: &mut StatusReport) {
+fn add_busy_routes(report: &mut Status) {
     for number in 1..=15 {
         let mut route = report.routes[2].clone();
         route.name = format!("shop-{number:02}");
@@ -442,6 +442,7 @@ fn set_aside(scene: StatusScenario) -> Value {
     let set_aside = SetAside {
         body_preview: scene == StatusScenario::Hostile,
         queues: queues.into_iter().map(|queue| serde_json::from_value(queue).unwrap()).collect(),
+        replay: std::collections::BTreeMap::new(),
     };
     let mut served = json!(set_aside);
     served["replay"] = set_aside.queues.iter().map(|queue| (queue.name.clone(), replay(&queue.name))).collect();

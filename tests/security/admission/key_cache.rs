@@ -1,6 +1,7 @@
 //! Each encrypted message is one hit or one miss, and is decrypted once while it stays in memory.
 
-use mqbridge::security::{Cipher, KeyCacheStats};
+use mqbridge::bridge::KeyCacheStatus;
+use mqbridge::security::Cipher;
 use msmq::wire::Guid;
 
 use super::fixture::GuardedBridge;
@@ -8,7 +9,7 @@ use super::{log, numbered, sealed, sealing_key};
 use crate::harness::vectors::message;
 
 /// Sends `each` messages with each of five keys, and waits until they are published.
-async fn send(setup: &GuardedBridge, each: u32, is_broker_down: bool) -> KeyCacheStats {
+async fn send(setup: &GuardedBridge, each: u32, is_broker_down: bool) -> KeyCacheStatus {
     let keys = [(); 5].map(|()| sealing_key("qm-local-2048", Cipher::Aes256));
     let messages = keys.iter().flat_map(|key| (0..each).map(|_| sealed(message(b"order"), key)));
     let messages: Vec<_> = (1..).zip(messages).map(|(ordinal, message)| numbered(message, ordinal)).collect();
@@ -19,7 +20,7 @@ async fn send(setup: &GuardedBridge, each: u32, is_broker_down: bool) -> KeyCach
     setup.system.reconnect();
     let arrived = setup.wait_for(messages.len()).await;
     assert!(arrived.iter().all(|message| message.body.bytes() == b"order".as_slice()));
-    setup.figures().opener.cache
+    setup.figures().key_cache
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -44,12 +45,13 @@ async fn a_message_in_memory_is_decrypted_once() {
         .map(|ordinal| numbered(sealed(message(b"order"), &sealing_key("qm-local-2048", Cipher::Aes256)), ordinal));
     let messages: Vec<_> = messages.collect();
     let reconnect = async {
-        test_support::wait::until("all five are decrypted", || setup.figures().bodies.contains(&("opened", 5))).await;
+        test_support::wait::until("all five are decrypted", || setup.figures().metrics.bodies.contains(&("opened", 5)))
+            .await;
         setup.system.reconnect();
     };
     tokio::join!(setup.send(&messages), reconnect);
     setup.wait_for(5).await;
-    assert_eq!(setup.figures().opener.cache.rsa_operations, 5);
+    assert_eq!(setup.figures().key_cache.rsa_operations, 5);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,7 +69,7 @@ async fn the_log_names_the_limit_for_which_a_key_in_use_was_evicted() {
     {
         let setup = GuardedBridge::start(&format!("[key_cache]\n{setting}"), "").await;
         setup.send(&(0..count).map(|machine| from(machine, 1)).collect::<Vec<_>>()).await;
-        assert!(setup.figures().opener.cache.evictions > 0);
+        assert!(setup.figures().key_cache.evictions > 0);
         assert_eq!(warnings(remedy), 0, "no evicted key has come again");
         setup.send(&[from(0, 2), from(1, 2)]).await;
         assert_eq!(warnings(remedy), 1);

@@ -1,87 +1,83 @@
 //! The metric families of `/metrics`, with their help texts.
 
-use super::snapshot::MetricsSnapshot;
+use msmq::net::SessionRole;
+
 use super::text::PrometheusWriter;
-use crate::bridge::{BridgeSnapshot, Discards, PullStatus, RefusalCode, RouteBalance, RouteStats};
-use crate::telemetry::counter_table::{CounterFamily, Direction};
+use crate::bridge::{Discards, PullStatus, RefusalCode, RouteBalance, RouteMetrics, RouteStatus, Status};
+use crate::directory::cached::CacheReport;
 use crate::telemetry::pull::PullState;
 use crate::telemetry::{Latency, Metric, OutwardCounter, RouteCounter};
 use crate::version::{COMMIT, RELEASE};
 
+/// The states by which outgoing queues are counted. Stopped queues are not counted.
+const DESTINATION_STATES: [&str; 4] = ["connected", "failing", "idle", "waiting"];
+
 /// Renders all metrics in the Prometheus text format.
-pub(super) fn write(snapshot: &MetricsSnapshot) -> String {
-    let MetricsSnapshot { figures, counters, stalled, pulls, balances, discards } = snapshot;
+pub(super) fn write(status: &Status) -> String {
     let mut text = PrometheusWriter::default();
-    process(&mut text, figures);
-    routes(&mut text, figures);
-    balance(&mut text, balances, discards);
-    messages_in(&mut text, figures);
-    pulling(&mut text, pulls);
-    messages_on(&mut text, &figures.routes, counters);
-    queues(&mut text, figures);
-    outward(&mut text, figures, stalled);
-    table_counters(&mut text, counters, Direction::ToMsmq);
-    sessions(&mut text, figures);
-    security(&mut text, figures);
-    connectors_and_directory(&mut text, figures);
-    store(&mut text, figures);
+    process(&mut text, status);
+    routes(&mut text, status);
+    balance(&mut text, &status.balances, &status.metrics.discards);
+    messages_in(&mut text, status);
+    pulling(&mut text, &status.pulls);
+    messages_on(&mut text, &status.routes);
+    queues(&mut text, status);
+    outward(&mut text, status);
+    sessions(&mut text, status);
+    security(&mut text, status);
+    connectors_and_directory(&mut text, status);
+    store(&mut text, status);
     text.finish()
 }
 
-fn process(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
-    let (taken, faulty) = figures.reloads;
+fn process(text: &mut PrometheusWriter, status: &Status) {
+    let (taken, faulty) = status.metrics.reloads;
     text.family("mqbridge_build_info", "The version and commit of this build. Always 1.")
         .sample(&[("version", RELEASE), ("commit", COMMIT)], 1);
-    text.family("mqbridge_start_time_seconds", "Start time of the bridge, in Unix seconds.").one(figures.started_at);
+    text.family("mqbridge_start_time_seconds", "Start time of the bridge, in Unix seconds.")
+        .one(status.metrics.started_at);
     text.family("mqbridge_ready", "1 while every required route can forward, as in /readyz.")
-        .one(u8::from(figures.is_ready));
+        .one(u8::from(status.ready));
     text.family("mqbridge_config_reloads_total", "Configuration reloads, by result.")
         .by("result", [("ok", taken), ("failed", faulty)]);
 }
 
-fn all_routes(figures: &BridgeSnapshot) -> impl Iterator<Item = &RouteStats> + Clone {
-    figures.routes.iter().chain(&figures.return_routes)
-}
-
 /// Writes the given counters for each route, labelled with the route name.
-fn counted<'a>(text: &mut PrometheusWriter, counters: &[RouteCounter], routes: impl Iterator<Item = &'a RouteStats>) {
+fn counted<'a>(
+    text: &mut PrometheusWriter,
+    counters: &[RouteCounter],
+    routes: impl Iterator<Item = (&'a String, &'a RouteMetrics)>,
+) {
     let routes: Vec<_> = routes.collect();
     for family in counters.chunk_by(|one, next| one.metric().name == next.metric().name) {
         let Metric { name, help, .. } = family[0].metric();
         let mut samples = text.family(name, help);
-        for route in &routes {
+        for (name, route) in &routes {
             for counter in family {
-                let labels = [&[("route", route.name.as_str())], counter.metric().labels].concat();
+                let labels = [&[("route", name.as_str())], counter.metric().labels].concat();
                 samples.sample(&labels, route.reading.of(*counter));
             }
         }
     }
 }
 
-/// Writes the counters of the private table that belong beside the other metrics of `direction`. A counter of both
-/// directions is written once, with its first.
-fn table_counters(text: &mut PrometheusWriter, counters: &[CounterFamily], direction: Direction) {
-    for family in counters.iter().filter(|family| family.directions.first() == Some(&direction)) {
-        text.family(family.name, family.help).by("route", family.by_route.iter().map(|(route, count)| (route, count)));
-    }
-}
-
-fn routes(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
+fn routes(text: &mut PrometheusWriter, status: &Status) {
     let mut info = text.family("mqbridge_route_info", "The configured routes. Always 1.");
-    let from = figures.routes.iter().map(|route| (route, "from-msmq"));
-    for (route, direction) in from.chain(figures.return_routes.iter().map(|route| (route, "to-msmq"))) {
+    let from_msmq = status.routes.iter().map(|it| (&it.name, "from-msmq", &it.queue, &it.connector, &it.metrics));
+    let to_msmq = status.return_routes.iter().map(|it| (&it.name, "to-msmq", &it.queue, &it.connector, &it.metrics));
+    for (name, direction, queue, connector, metrics) in from_msmq.chain(to_msmq) {
         let labels = [
-            ("route", route.name.as_str()),
+            ("route", name.as_str()),
             ("direction", direction),
-            ("queue", &route.queue),
-            ("connector", &route.connector),
-            ("required", if route.is_required { "true" } else { "false" }),
+            ("queue", queue),
+            ("connector", connector),
+            ("required", if metrics.is_required { "true" } else { "false" }),
         ];
         info.sample(&labels, 1);
     }
     let help = "1 while the route's connector is connected and not blocked, and the route is not failing.";
     text.family("mqbridge_route_ready", help)
-        .by("route", all_routes(figures).map(|route| (&route.name, u8::from(route.is_ready))));
+        .by("route", status.route_metrics().map(|(name, route)| (name, u8::from(route.not_ready.is_empty()))));
 }
 
 fn balance(text: &mut PrometheusWriter, balances: &[RouteBalance], discards: &[Discards]) {
@@ -100,20 +96,20 @@ fn balance(text: &mut PrometheusWriter, balances: &[RouteBalance], discards: &[D
     }
 }
 
-fn messages_in(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
+fn messages_in(text: &mut PrometheusWriter, status: &Status) {
     use RouteCounter::{Duplicates, Express, Held, ReceivedBytes, Recoverable, Transactional, UnreadBodies};
-    counted(text, &[Express, Recoverable, Transactional, ReceivedBytes, Held, UnreadBodies], all_routes(figures));
+    counted(text, &[Express, Recoverable, Transactional, ReceivedBytes, Held, UnreadBodies], status.route_metrics());
     let help = "Messages that failed on arrival. The route label is empty if they matched no route.";
     let mut rejected = text.family("mqbridge_rejected_messages_total", help);
-    for (refusal, count) in &figures.refusals {
+    for (refusal, count) in &status.metrics.refusals {
         let class = refusal.class.to_string();
         rejected.sample(&[("route", &refusal.route), ("reason", refusal.reason), ("class", &class)], count);
     }
-    let duplicates: u64 = all_routes(figures).map(|route| route.reading.duplicates).sum();
+    let duplicates: u64 = status.route_metrics().map(|(_, route)| route.reading.duplicates).sum();
     text.counter(Duplicates.metric(), duplicates);
     let help = "Transactional messages received out of sequence: earlier ones are missing, or their sequence is \
          obsolete.";
-    text.family("mqbridge_out_of_sequence_total", help).by("reason", figures.out_of_sequence.iter().copied());
+    text.family("mqbridge_out_of_sequence_total", help).by("reason", status.metrics.out_of_sequence.iter().copied());
 }
 
 /// Writes the metrics of the routes that pull from Windows.
@@ -137,24 +133,22 @@ fn pulling(text: &mut PrometheusWriter, pulls: &[PullStatus]) {
 }
 
 /// Writes the metrics of forwarding from MSMQ to the broker.
-fn messages_on(text: &mut PrometheusWriter, routes: &[RouteStats], counters: &[CounterFamily]) {
-    use RouteCounter::{Confirmed, DeadLettered, InFlight, Retried, Returned, SetAside, Unparsed};
-    counted(text, &[Confirmed, Retried, Returned, SetAside, DeadLettered, Unparsed], routes.iter());
-    table_counters(text, counters, Direction::FromMsmq);
+fn messages_on(text: &mut PrometheusWriter, routes: &[RouteStatus]) {
+    use RouteCounter::{Confirmed, DeadLettered, Dropped, InFlight, Retried, Returned, SetAside, Unparsed};
+    let metrics = routes.iter().map(|route| (&route.name, &route.metrics));
+    counted(text, &[Confirmed, Retried, Returned, SetAside, DeadLettered, Unparsed, Dropped], metrics.clone());
     text.family("mqbridge_set_aside_messages", "Failed messages currently in the sub-queues of a route.")
-        .by("route", routes.iter().map(|route| (&route.name, route.set_aside)));
-    counted(text, &[InFlight], routes.iter());
+        .by("route", routes.iter().map(|route| (&route.name, route.set_aside_messages)));
+    counted(text, &[InFlight], metrics);
     let help = "Time from storing a message to its confirm by the broker.";
     let mut latency = text.histogram("mqbridge_bridge_latency_seconds", help);
-    for route in routes {
-        if let Some(reading) = &route.latency {
-            latency.distribution(&[("route", &route.name)], &Latency::BOUNDS, &reading.cumulative, reading.sum);
-        }
+    for RouteStatus { name, latency: reading, .. } in routes {
+        latency.distribution(&[("route", name)], &Latency::BOUNDS, &reading.cumulative, reading.sum);
     }
 }
 
-fn queues(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
-    let queues = &figures.queues;
+fn queues(text: &mut PrometheusWriter, status: &Status) {
+    let queues = &status.metrics.queues;
     text.family("mqbridge_queue_messages", "Messages currently in a queue.")
         .by("queue", queues.iter().map(|queue| (&queue.name, queue.messages)));
     text.family("mqbridge_queue_bytes", "Total size of the messages currently in a queue.")
@@ -167,56 +161,62 @@ fn queues(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
 }
 
 /// Writes the metrics of sending to other MSMQ machines.
-fn outward(text: &mut PrometheusWriter, figures: &BridgeSnapshot, stalled: &[(String, u64)]) {
-    let outward = &figures.outward;
-    text.family("mqbridge_destinations", "Outgoing queues, by connection state.")
-        .by("state", figures.destinations.iter().map(|(state, count)| (*state, *count)));
+fn outward(text: &mut PrometheusWriter, status: &Status) {
+    let outward = &status.metrics.outward;
+    text.family("mqbridge_destinations", "Outgoing queues, by connection state.").by(
+        "state",
+        DESTINATION_STATES.map(|state| (state, status.outgoing.iter().filter(|queue| queue.state == state).count())),
+    );
     let help = "How long an outgoing queue has had messages without any being acknowledged; 0 when it is empty.";
     text.family("mqbridge_outgoing_stalled_seconds", help)
-        .by("queue", stalled.iter().map(|(queue, seconds)| (queue, seconds)));
+        .by("queue", status.metrics.stalled.iter().map(|(queue, seconds)| (queue, seconds)));
     text.counter(OutwardCounter::Sent.metric(), outward.sent);
     text.counter(OutwardCounter::Resent.metric(), outward.resent);
-    let late = figures.refusals.iter().filter(|(refusal, _)| refusal.reason == RefusalCode::EXPIRED.reason);
+    let late = status.metrics.refusals.iter().filter(|(refusal, _)| refusal.reason == RefusalCode::EXPIRED.reason);
     let late: u64 = late.map(|(_, count)| count).sum();
-    let waited: u64 = figures.routes.iter().map(|route| route.reading.expired).sum();
+    let waited: u64 = status.routes.iter().map(|route| route.metrics.reading.expired).sum();
     text.counter(OutwardCounter::Expired.metric(), late + waited + outward.expired);
     let help = "Transactional messages that were sent and have no order acknowledgment yet.";
-    text.family("mqbridge_unacknowledged_messages", help).one(figures.unacknowledged);
+    text.family("mqbridge_unacknowledged_messages", help)
+        .one(status.outgoing.iter().map(|queue| queue.unacknowledged_messages).sum::<u64>());
     let help = "Transactional messages that have their order acknowledgment and await their final acknowledgment.";
-    text.family("mqbridge_final_acks_awaited", help).one(figures.final_acks_awaited);
+    text.family("mqbridge_final_acks_awaited", help)
+        .one(status.outgoing.iter().map(|queue| queue.final_acks_awaited).sum::<u64>());
     let help = "Order and final acknowledgments waiting to be sent to the senders of transactional messages.";
-    text.family("mqbridge_final_acks_owed", help).one(figures.final_acks_owed);
+    text.family("mqbridge_final_acks_owed", help).one(status.final_acks_owed);
     text.counter(OutwardCounter::OrderAcks.metric(), outward.order_acks);
+    let routes = status.return_routes.iter().map(|route| (&route.name, &route.metrics));
+    counted(text, &[RouteCounter::PossibleDuplicates], routes);
 }
 
-fn sessions(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
-    let sessions = &figures.sessions;
+fn sessions(text: &mut PrometheusWriter, status: &Status) {
+    let counts = &status.metrics.session_counts;
+    let open = |role| (role, status.sessions.iter().filter(|session| session.role == role).count());
     text.family("mqbridge_sessions", "Open sessions: acceptor if the peer connected, initiator if the bridge did.")
-        .by("role", sessions.open.iter().copied());
+        .by("role", [SessionRole::Acceptor, SessionRole::Initiator].map(SessionRole::word).map(open));
     text.family("mqbridge_sessions_limit", "Maximum number of concurrent sessions from other machines.")
-        .one(sessions.places.open);
+        .one(status.metrics.session_limit);
     text.family("mqbridge_pending_connections", "Connections that have not completed the MSMQ handshake.")
-        .one(sessions.pending);
-    text.family("mqbridge_session_opens_total", "Sessions that were opened.")
-        .by("role", sessions.tally.opened.iter().copied());
+        .one(status.metrics.pending_connections);
+    text.family("mqbridge_session_opens_total", "Sessions that were opened.").by("role", counts.opened.iter().copied());
     let help = "Closed sessions, and connections closed for an error or a limit before the handshake completed.";
-    text.family("mqbridge_session_closes_total", help).by("cause", sessions.tally.closes.iter().copied());
+    text.family("mqbridge_session_closes_total", help).by("cause", counts.closes.iter().copied());
     text.family("mqbridge_parse_errors_total", "Malformed packets, by the header that was invalid.")
-        .by("header", sessions.tally.malformed.iter().copied());
+        .by("header", counts.malformed.iter().copied());
     let help = "Sessions opened with a queue manager GUID that another address was using.";
-    text.family("mqbridge_duplicate_queue_managers_total", help).one(sessions.tally.twins);
+    text.family("mqbridge_duplicate_queue_managers_total", help).one(counts.twins);
     let help = "Largest difference between a sender's clock and this machine's, seen in messages of the last ten \
          minutes.";
     text.family("mqbridge_clock_skew_seconds", help)
-        .by("direction", [("ahead", figures.skew.ahead), ("behind", figures.skew.behind)]);
+        .by("direction", [("ahead", status.metrics.skew.ahead), ("behind", status.metrics.skew.behind)]);
 }
 
-fn security(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
+fn security(text: &mut PrometheusWriter, status: &Status) {
     text.family("mqbridge_signature_checks_total", "Signature checks, by result.")
-        .by("result", figures.signatures.iter().copied());
+        .by("result", status.metrics.signatures.iter().copied());
     let help = "Attempts to decrypt the body of a message from another machine, by result.";
-    text.family("mqbridge_decrypt_total", help).by("result", figures.bodies.iter().copied());
-    let cache = &figures.opener.cache;
+    text.family("mqbridge_decrypt_total", help).by("result", status.metrics.bodies.iter().copied());
+    let cache = &status.key_cache;
     text.family("mqbridge_key_cache_hits_total", "Encrypted bodies whose session key was cached.")
         .one(cache.hits + cache.joined);
     text.family("mqbridge_key_cache_misses_total", "Encrypted bodies whose session key needed an RSA operation.")
@@ -231,11 +231,11 @@ fn security(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
     text.family("mqbridge_rsa_operations_total", "RSA private key operations to decrypt session keys.")
         .one(cache.rsa_operations);
     text.family("mqbridge_rsa_seconds_total", "Total time spent in RSA operations to decrypt session keys.")
-        .one(figures.opener.rsa_time.as_secs_f64());
+        .one(cache.rsa_time.as_secs_f64());
 }
 
-fn connectors_and_directory(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
-    let connectors = &figures.connectors;
+fn connectors_and_directory(text: &mut PrometheusWriter, status: &Status) {
+    let connectors = &status.connectors;
     text.family("mqbridge_connector_up", "1 while all connections of a connector are up.")
         .by("connector", connectors.iter().map(|connector| (&connector.name, u8::from(connector.is_up))));
     text.family("mqbridge_connector_blocked", "1 while the broker blocks publishing.")
@@ -243,18 +243,18 @@ fn connectors_and_directory(text: &mut PrometheusWriter, figures: &BridgeSnapsho
     let help = "Lost connections of a connector that were re-established.";
     text.family("mqbridge_reconnects_total", help)
         .by("connector", connectors.iter().map(|connector| (&connector.name, connector.reconnects)));
-    let directory = figures.directory.as_ref();
+    let directory = status.directory.as_ref();
     text.family("mqbridge_directory_up", "1 while the directory is reachable. Absent without [directory].")
-        .maybe(directory.map(|directory| u8::from(directory.is_up)));
-    let cache = directory.and_then(|directory| directory.cache);
+        .maybe(directory.map(|directory| u8::from(directory.state != "unreachable")));
+    let cache = directory.and_then(|directory| directory.cache.as_ref().map(CacheReport::total));
     let help = "Directory lookups answered from the cache.";
     text.family("mqbridge_directory_cache_hits_total", help).maybe(cache.map(|cache| cache.hits));
     text.family("mqbridge_directory_lookups_total", "Lookups sent to the directory server.")
         .maybe(cache.map(|cache| cache.lookups));
 }
 
-fn store(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
-    let store = &figures.store;
+fn store(text: &mut PrometheusWriter, status: &Status) {
+    let store = &status.metrics.store;
     text.family("mqbridge_store_bytes", "Total size of the messages in all queues.").one(store.used);
     text.family("mqbridge_store_quota_bytes", "Limit on the total size of the messages in the store.").one(store.quota);
     text.family("mqbridge_store_file_bytes", "Size of the store file, which does not shrink.").one(store.file);

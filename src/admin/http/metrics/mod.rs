@@ -1,7 +1,6 @@
 //! `/metrics` for Prometheus. The metric names are a stable interface, documented in docs/monitoring.md.
 
 mod families;
-mod snapshot;
 mod text;
 
 use std::sync::Arc;
@@ -11,11 +10,10 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderName, StatusCode};
 use axum::routing::get;
-use snapshot::MetricsSnapshot;
 use text::PrometheusWriter;
 
 use crate::admin::read_gate::BlockingReadGate;
-use crate::bridge::BridgeView;
+use crate::bridge::{Audience, BridgeView};
 
 /// The shared state of `/metrics`: the bridge, and a gate that runs one scrape at a time, since each reads the store.
 #[derive(Clone)]
@@ -31,7 +29,7 @@ pub(super) fn router(view: Arc<BridgeView>) -> Router {
 async fn metrics(
     State(MetricsState { view, turn }): State<MetricsState>,
 ) -> (StatusCode, [(HeaderName, &'static str); 1], String) {
-    let write = move || families::write(&MetricsSnapshot::take(&view));
+    let write = move || families::write(&view.status(Audience::Anyone));
     if let Ok(text) = turn.read(write).await {
         return (StatusCode::OK, [(CONTENT_TYPE, PrometheusWriter::MEDIA_TYPE)], text);
     }

@@ -26,6 +26,8 @@ pub struct Record {
     pub marks: u8,
     /// Why it was set aside.
     pub reason: Option<RecordReason>,
+    /// The route to MSMQ that has stored it.
+    pub route: Option<String>,
     /// The packet, exactly as it was received. That of a pulled message follows a header with its origin.
     pub frame: Bytes,
 }
@@ -51,7 +53,7 @@ impl RecordReason {
 }
 
 impl Record {
-    fn of(stored: StoredMessage) -> Self {
+    fn of(RoutedMessage { stored, route }: RoutedMessage) -> Self {
         Self {
             priority: stored.position.priority(),
             received_at: stored.received_at,
@@ -62,19 +64,14 @@ impl Record {
                 reason,
                 at,
             }),
+            route,
             frame: stored.frame,
         }
     }
 }
 
-/// A record with the route of its message, for which the released [`Record`] has no field.
-pub(crate) struct RoutedRecord {
-    pub(crate) record: Record,
-    pub(crate) route: Option<String>,
-}
-
 /// Records, and their queue if the export is of several.
-type Batch = (Option<String>, Vec<RoutedRecord>);
+type Batch = (Option<String>, Vec<Record>);
 
 /// An export in progress. The messages stay in their queue.
 pub struct Export {
@@ -84,12 +81,8 @@ pub struct Export {
 }
 
 impl QueueAdmin {
-    /// Starts exporting the messages that are currently in a queue.
-    pub fn begin_export(&self, queue: &str) -> Result<Export, QueueError> {
-        self.export_selected(queue, &Selector::default())
-    }
-
-    pub(crate) fn export_selected(&self, name: &str, selector: &Selector) -> Result<Export, QueueError> {
+    /// Starts exporting the selected messages that are currently in a queue.
+    pub fn begin_export(&self, name: &str, selector: &Selector) -> Result<Export, QueueError> {
         let selection = self.select(name, selector, Purpose::General)?;
         Ok(Export { selection, wanted: selector.limit.unwrap_or(u64::MAX) })
     }
@@ -122,24 +115,14 @@ impl Export {
         &self.selection.name
     }
 
-    /// Returns the next batch of messages; empty at the end.
-    pub fn some(&mut self) -> Result<Vec<Record>, QueueError> {
-        while let Some((_, records)) = self.step()? {
-            if !records.is_empty() {
-                return Ok(records.into_iter().map(|routed| routed.record).collect());
-            }
-        }
-        Ok(Vec::new())
-    }
-
     /// Returns the selected messages of one read; `None` at the end.
-    pub(crate) fn step(&mut self) -> Result<Option<Batch>, QueueError> {
+    pub fn step(&mut self) -> Result<Option<Batch>, QueueError> {
         let Some(queue) = self.selection.read()?.filter(|_| self.wanted > 0) else { return Ok(None) };
         let mut records = Vec::new();
         while self.wanted > 0
-            && let Some(RoutedMessage { stored, route }) = self.selection.pop(&queue)?
+            && let Some(message) = self.selection.pop(&queue)?
         {
-            records.push(RoutedRecord { record: Record::of(stored), route });
+            records.push(Record::of(message));
             self.wanted -= 1;
         }
         Ok(Some((self.selection.is_group.then_some(queue.name), records)))
@@ -204,21 +187,18 @@ impl Import {
 
     /// Stores the messages in the given order.
     pub async fn put(&mut self, records: Vec<Record>) -> Result<(), QueueError> {
-        self.put_routed(records.into_iter().map(|record| RoutedRecord { record, route: None }).collect()).await
-    }
-
-    pub(crate) async fn put_routed(&mut self, records: Vec<RoutedRecord>) -> Result<(), QueueError> {
         self.queues.check_not_stopping()?;
-        if let Some(latest) = records.iter().map(|routed| routed.record.received_at).max() {
+        if let Some(latest) = records.iter().map(|record| record.received_at).max() {
             self.queues.store.note_import(latest).await?;
         }
         let mut stored = Vec::with_capacity(records.len());
-        for RoutedRecord { mut record, route } in records {
+        for mut record in records {
+            let route = record.route.take();
             let size = record.frame.len() as u64;
             match self.fitting(&mut record, route.as_deref()).await {
                 Ok(packet) => {
                     let is_new = packet.as_ref().is_none_or(|packet| self.known.note(packet.message()));
-                    let Record { priority, received_at, marks, reason, frame } = record;
+                    let Record { priority, received_at, marks, reason, frame, .. } = record;
                     let reason = self.reason(reason, &frame, packet.as_ref());
                     let message = NewMessage {
                         marks,

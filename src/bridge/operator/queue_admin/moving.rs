@@ -6,39 +6,17 @@ use super::naming::{QueueKind, ResolvedQueue, destination};
 use super::origin::fixed_destination;
 use super::relocation::Relocation;
 use super::selection::Purpose;
-use super::{Condition, OperationCounts, QueueAdmin, QueueError, Selector};
+use super::{OperationCounts, QueueAdmin, QueueError, Selector};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::queue_names::{PREFIX, REFUSED, UNSENDABLE};
 use crate::config::names::queue_name::is_same_name;
-
-/// A request to move messages between queues.
-#[derive(Clone, Debug, Default)]
-pub struct MoveRequest {
-    /// The source queue.
-    pub from: String,
-    /// The target queue.
-    pub to: String,
-    /// Only messages that meet all these conditions are moved.
-    pub conditions: Vec<Condition>,
-    /// The most messages to move.
-    pub limit: Option<u64>,
-    /// The most messages to move per second.
-    pub rate: Option<u32>,
-    /// Count the matching messages without moving them.
-    pub dry_run: bool,
-}
 
 /// A move in progress. Dropping it ends the move; messages already moved stay in the target.
 pub struct Move(Relocation);
 
 impl QueueAdmin {
     /// Starts moving the messages that are currently in a queue, in order. Later arrivals are not moved.
-    pub fn begin_move(&self, order: MoveRequest) -> Result<Move, QueueError> {
-        let MoveRequest { from, to, conditions, limit, rate, dry_run } = order;
-        self.move_selected(&from, &to, Selector::new(conditions, limit, rate, dry_run))
-    }
-
-    pub(crate) fn move_selected(&self, from: &str, to: &str, selector: Selector) -> Result<Move, QueueError> {
+    pub fn begin_move(&self, from: &str, to: &str, selector: Selector) -> Result<Move, QueueError> {
         let mut selection = self.select_to_change(from, &selector, Purpose::General)?;
         if let Some(sender) = self.sender(selection.queue(), to)? {
             let destination = fixed_destination(&sender).ok_or_else(|| {

@@ -1,19 +1,36 @@
 //! A message in the output of `queue peek`.
 
 use bytes::Bytes;
+use msmq::wire::MessageClass;
 use serde::{Deserialize, Serialize};
 
-use super::peek::row;
-use super::{BodyPreview, PACKET_SHOWN, PeekRow, ReadableBody, time, unreadable_packet};
+use super::{BodyPreview, PACKET_SHOWN, ReadableBody, decode_beginning, delivery, identity, time, unreadable_packet};
+use crate::bridge::services::discard::MessageIdentity;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::store::{Position, StoredMessage};
 
 /// One message in the output of `queue peek`.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct PeekedMessage {
-    #[serde(flatten)]
-    pub(crate) row: PeekRow,
+pub struct PeekedMessage {
+    /// The message id. Like the other fields taken from the packet, it is `None` if the packet cannot be decoded.
+    pub message_id: Option<String>,
+    /// The message label.
+    pub label: Option<String>,
+    /// The class that the message was set aside with, or else its own class.
+    pub class: Option<String>,
+    /// Why it was set aside.
+    pub reason: Option<String>,
+    /// The queue that it was set aside from.
+    pub origin: Option<String>,
+    /// When it was set aside (RFC 3339).
+    pub set_aside_at: Option<String>,
+    /// The packet size in bytes.
+    pub bytes: u64,
+    /// When it was sent, by its sender's clock (RFC 3339).
+    pub sent_at: Option<String>,
+    /// `express`, `recoverable` or `transactional`.
+    pub delivery: Option<String>,
     /// What `--where id=` takes for a failed message that has no id of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stored_id: Option<String>,
@@ -40,7 +57,7 @@ pub(crate) struct PeekedMessage {
     pub(crate) unreadable: Option<String>,
     /// The beginning of a packet that can't be read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) packet: Option<BodyPreview>,
+    pub packet: Option<BodyPreview>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) readable_body: Option<ReadableBody>,
 }
@@ -65,7 +82,24 @@ impl PeekedMessage {
 
     /// Describes a message without its body.
     pub(super) fn of(stored: &StoredMessage) -> Self {
-        let mut peeked = Self { row: row(stored), packet: unreadable_packet(stored, PACKET_SHOWN), ..Self::default() };
+        let message = decode_beginning(stored);
+        let message = message.as_ref();
+        let why = stored.reason.as_ref();
+        let own_class = message.map(|message| message.properties.class).filter(|class| *class != MessageClass::NORMAL);
+        let MessageIdentity { id, label } = identity(stored, message);
+        let mut peeked = Self {
+            message_id: id,
+            label,
+            class: why.map(|why| MessageClass(why.class)).or(own_class).map(|class| class.to_string()),
+            reason: why.map(|why| why.reason.clone()),
+            origin: why.map(|why| why.origin.clone()),
+            set_aside_at: why.and_then(|why| time(why.at)),
+            bytes: stored.frame.len() as u64,
+            sent_at: message.and_then(|message| time(u64::from(message.user.sent_time))),
+            delivery: message.map(|message| delivery(message).to_owned()),
+            packet: unreadable_packet(stored, PACKET_SHOWN),
+            ..Self::default()
+        };
         if PulledPacket::is_frame(&stored.frame) {
             peeked.unreadable = StoredPacket::read(&stored.frame).err().map(|why| why.to_string());
             if let Ok(PulledPacket { origin, arrived, .. }) = PulledPacket::from_frame(&stored.frame) {

@@ -19,11 +19,7 @@ pub struct Purge {
 impl QueueAdmin {
     /// Starts removing the messages that are currently in a queue. Senders of waiting messages get `NACK_Q_PURGED`
     /// (MS-MQMQ 2.2.18.1.6); dead letters, journal copies and pulled messages cause no acknowledgment.
-    pub fn begin_purge(&self, queue: &str) -> Result<Purge, QueueError> {
-        self.purge_selected(queue, Selector::default())
-    }
-
-    pub(crate) fn purge_selected(&self, name: &str, selector: Selector) -> Result<Purge, QueueError> {
+    pub fn begin_purge(&self, name: &str, selector: Selector) -> Result<Purge, QueueError> {
         // A script with an unset variable would delete everything.
         if selector.filters.iter().any(|it| matches!(it, Condition::Reason(part) if part.trim().is_empty())) {
             return Err(QueueError::Senseless("an empty reason would select all messages".to_owned()));

@@ -7,34 +7,10 @@ use serde::{Deserialize, Serialize};
 use super::naming::{QueueKind, outgoing_destination};
 use super::relocation::Relocation;
 use super::selection::Purpose;
-use super::{Condition, QueueAdmin, QueueError, Selector};
-
-/// A request to replay the messages of a queue. Start from [`ReplayRequest::new`].
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct ReplayRequest {
-    /// The queue that holds the messages.
-    pub queue: String,
-    /// Only messages that meet all these conditions are replayed.
-    pub conditions: Vec<Condition>,
-    /// The most messages to move.
-    pub limit: Option<u64>,
-    /// The most messages to move per second.
-    pub rate: Option<u32>,
-    /// Run the checks and count, but move nothing.
-    pub dry_run: bool,
-}
-
-impl ReplayRequest {
-    /// Creates a request for all messages of a queue.
-    pub fn new(queue: impl Into<String>) -> Self {
-        Self { queue: queue.into(), conditions: Vec::new(), limit: None, rate: None, dry_run: false }
-    }
-}
+use super::{QueueAdmin, QueueError, Selector};
 
 /// The progress of a replay.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ReplayCounts {
     /// The number of messages that were moved, or that a dry run would move.
     pub messages: u64,
@@ -53,12 +29,7 @@ pub struct Replay(Relocation);
 
 impl QueueAdmin {
     /// Starts replaying the messages that are currently in a queue, in order.
-    pub fn begin_replay(&self, request: ReplayRequest) -> Result<Replay, QueueError> {
-        let ReplayRequest { queue, conditions, limit, rate, dry_run } = request;
-        self.replay_selected(&queue, Selector::new(conditions, limit, rate, dry_run))
-    }
-
-    pub(crate) fn replay_selected(&self, name: &str, selector: Selector) -> Result<Replay, QueueError> {
+    pub fn begin_replay(&self, name: &str, selector: Selector) -> Result<Replay, QueueError> {
         // A command that was copied from a log in JSON has its backslashes doubled.
         let select = |name: &str| self.select_to_change(name, &selector, Purpose::Failures);
         let selection = select(&name.replace(r"\\", r"\")).or_else(|_| select(name))?;

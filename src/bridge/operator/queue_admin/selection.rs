@@ -24,20 +24,18 @@ pub(crate) const UNKNOWN_ROUTE: &str = "?";
 
 /// The options that all queue commands share.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Selector {
+pub struct Selector {
     /// Only messages that pass all of these are selected.
-    pub(crate) filters: Vec<Condition>,
-    pub(crate) limit: Option<u64>,
+    pub filters: Vec<Condition>,
+    /// The most messages.
+    pub limit: Option<u64>,
     /// The most messages per second.
-    pub(crate) rate: Option<u32>,
-    pub(crate) dry_run: bool,
+    pub rate: Option<u32>,
+    /// Run the checks and count, but change nothing.
+    pub dry_run: bool,
 }
 
 impl Selector {
-    pub(crate) fn new(conditions: Vec<Condition>, limit: Option<u64>, rate: Option<u32>, dry_run: bool) -> Self {
-        Self { filters: conditions, limit, rate, dry_run }
-    }
-
     /// Returns how many messages the next step may handle, after `done` have been.
     pub(super) fn step_size(&self, done: u64) -> usize {
         let left = self.limit.map_or(u64::MAX, |limit| limit.saturating_sub(done));

@@ -7,7 +7,7 @@ use crate::bridge::services::queue_names::PREFIX;
 use crate::config::Destination;
 
 /// The number of messages of one route that were discarded for one reason.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Discards {
     /// Empty if the messages have no route.
     pub(crate) route: String,

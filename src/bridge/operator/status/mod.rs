@@ -12,7 +12,7 @@ pub(crate) mod refusals;
 pub(crate) mod report;
 mod route_health;
 pub(crate) mod sharing;
-pub(crate) mod snapshot;
+mod snapshot;
 mod summary;
 
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ use self::heartbeat::Heartbeat;
 use self::problems::kept::KeptCauses;
 use self::reconnects::Reconnects;
 use self::refusals::RefusalTimes;
-use self::report::{QueueStatus, StatusReport};
+use self::report::QueueStatus;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::from_msmq::receiving::ports::PortState;
 use crate::bridge::operator::queue_admin::{QueueAdmin, QueueKind};
@@ -208,7 +208,8 @@ impl BridgeView {
 
     /// Whether every required route can forward. The reasons have no message content.
     pub fn readiness(&self) -> Readiness {
-        let reasons = self.not_ready(&self.route_states());
+        let (routes, return_routes) = self.route_states();
+        let reasons = self.not_ready(&routes, &return_routes);
         if reasons.is_empty() { Readiness::Ready } else { Readiness::NotReady(reasons) }
     }
 
@@ -246,10 +247,5 @@ impl BridgeView {
     /// Returns the latest observation of the store's writer thread, for the watchdog.
     pub fn pulse(&self) -> WriterLiveness {
         self.store.pulse()
-    }
-
-    /// Returns the report that `mqbridge status` shows.
-    pub fn report(&self) -> StatusReport {
-        self.figures().into()
     }
 }

@@ -96,18 +96,19 @@ impl BridgeView {
             self.clock.sleep(pause).await;
             let view = Arc::clone(&self);
             let check = move || {
-                let routes = view.route_states();
-                let connectors = view.connector_figures(&view.active_routes.now(), Audience::Anyone);
-                (view.not_ready(&routes).is_empty(), routes, connectors)
+                let (routes, return_routes) = view.route_states();
+                let connectors = view.connectors(&view.active_routes.now(), Audience::Anyone);
+                (view.not_ready(&routes, &return_routes).is_empty(), routes, return_routes, connectors)
             };
-            if let Ok((is_ready, routes, connectors)) = tokio::task::spawn_blocking(check).await {
+            if let Ok((is_ready, routes, return_routes, connectors)) = tokio::task::spawn_blocking(check).await {
                 // The bridge counts as ready while routes create their queues, or optional ones first connect.
-                let mut routes = routes.iter();
-                let started_routes = routes.clone().filter(|route| route.state != RouteState::Waiting).count();
-                let has_stalled = progress.has_stalled(started_routes, self.clock.now());
-                let mut connectors = connectors.iter().map(|connector| &connector.status);
-                let is_starting = routes.any(|route| route.is_ready && route.state == RouteState::Waiting)
-                    || connectors.any(|connector| connector.peer.is_none() && connector.reason.is_none());
+                let from_msmq = routes.iter().map(|route| (&route.state, &route.metrics));
+                let all = from_msmq.chain(return_routes.iter().map(|route| (&route.state, &route.metrics)));
+                let (waiting, started): (Vec<_>, Vec<_>) =
+                    all.partition(|(state, _)| *state == RouteState::Waiting.word());
+                let has_stalled = progress.has_stalled(started.len(), self.clock.now());
+                let is_starting = waiting.iter().any(|(_, route)| route.not_ready.is_empty())
+                    || connectors.iter().any(|connector| connector.peer.is_none() && connector.reason.is_none());
                 if is_ready && (!is_starting || has_stalled) {
                     break self.ports.now().listen.clone();
                 }

@@ -1,20 +1,34 @@
-//! The JSON types of `mqbridge status`, `queue list` and `queue peek`.
+//! The status of a bridge, which feeds `mqbridge status`, the status page and `/metrics`.
+//!
+//! A command also reads the status of an older bridge, so a new field needs `#[serde(default)]`. What only the metrics
+//! show is left out of the JSON.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use msmq::Moment;
+use msmq::net::SessionCounts;
 use serde::{Deserialize, Serialize};
 
-use super::snapshot::{BridgeSnapshot, RouteStats};
+use super::RouteModes;
+use super::balances::Discards;
+use super::problems::Problem;
+use super::pulls::PullStatus;
+use super::sharing::SharedRoutes;
 use crate::bridge::encryption::decryptor::DecryptionStats;
+use crate::bridge::encryption::key_use::KeyUse;
 use crate::bridge::operator::queue_admin::QueueKind;
+use crate::bridge::services::balance::RouteBalance;
 use crate::bridge::tracking::queues::outgoing::status::OutgoingStatus;
 use crate::directory::cached::CacheReport;
 use crate::directory::{DirectoryHealth, Reachability};
 use crate::security::{KeyCacheStats, PrivateKeyInfo, Provider};
-use crate::telemetry::millis;
+use crate::store::StoreCondition;
+use crate::telemetry::{LatencyReading, OutwardReading, Refusal, RouteReading, SkewReading, millis};
 
-/// The status report that `mqbridge status --json` prints.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct StatusReport {
+/// The state and statistics of a bridge, as `mqbridge status --json` prints them.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Status {
     /// The identity of this queue manager.
     pub queue_manager: QueueManagerStatus,
     /// Whether every required route can forward, as in `/readyz`.
@@ -51,72 +65,86 @@ pub struct StatusReport {
     /// Decryption and key cache statistics.
     #[serde(default)]
     pub key_cache: KeyCacheStatus,
+    /// What needs an operator's attention, beginning with what blocks messages.
+    #[serde(default)]
+    pub(crate) problems: Vec<Problem>,
+    /// The queues on Windows that routes pull from.
+    #[serde(default)]
+    pub(crate) pulls: Vec<PullStatus>,
+    /// The balance of each route, and last that of the messages which matched no route.
+    #[serde(default)]
+    pub balances: Vec<RouteBalance>,
+    /// The bridges of each shared route.
+    #[serde(default)]
+    pub(crate) bridges: SharedRoutes,
+    #[serde(default)]
+    pub(crate) modes: RouteModes,
+    /// Only for the operator, because it names senders.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) key_use: Option<Vec<KeyUse>>,
+    /// What only `/metrics` shows.
+    #[serde(skip)]
+    pub metrics: BridgeMetrics,
 }
 
-impl From<BridgeSnapshot> for StatusReport {
-    fn from(figures: BridgeSnapshot) -> Self {
-        let refusals = figures.refused.into_iter().map(|(refusal, messages)| RefusalStatus {
-            route: refusal.route,
-            outcome: refusal.reason.to_owned(),
-            class: refusal.class.to_string(),
-            messages,
-        });
-        Self {
-            queue_manager: figures.queue_manager,
-            ready: figures.is_ready,
-            not_ready: figures.not_ready,
-            rejected_without_route: figures.refused_without_route,
-            refusals: refusals.collect(),
-            final_acks_owed: figures.final_acks_owed,
-            routes: figures.routes.into_iter().map(RouteStatus::from).collect(),
-            return_routes: figures.return_routes.into_iter().map(ReturnRouteStatus::from).collect(),
-            outgoing: figures.outgoing,
-            queues: figures.stored,
-            sessions: figures.sessions.each,
-            directory: figures.directory.map(|directory| directory.status),
-            connectors: figures.connectors.into_iter().map(|connector| connector.status).collect(),
-            key_cache: KeyCacheStatus::new(&figures.opener),
-        }
-    }
+/// The figures of the whole bridge that only `/metrics` shows.
+#[derive(Clone, Debug, Default)]
+pub struct BridgeMetrics {
+    /// When the bridge was started, in Unix seconds.
+    pub started_at: u64,
+    /// The numbers of successful and of failed configuration reloads.
+    pub reloads: (u64, u64),
+    /// Refusal counts for every reason that the current routes can have, including zeros.
+    pub refusals: BTreeMap<Refusal, u64>,
+    pub(crate) discards: Vec<Discards>,
+    /// The queues; those with peer-chosen destinations are aggregated.
+    pub queues: Vec<QueueMetrics>,
+    /// Seconds without progress, by outgoing queue.
+    pub stalled: Vec<(String, u64)>,
+    /// Counters of messages sent to other machines.
+    pub outward: OutwardReading,
+    /// The most sessions that other machines may have at once.
+    pub session_limit: usize,
+    /// Connections that have not completed the handshake.
+    pub pending_connections: usize,
+    /// Cumulative counts of opened and closed sessions.
+    pub session_counts: SessionCounts,
+    /// Signature checks, by result.
+    pub signatures: Vec<(&'static str, u64)>,
+    /// Attempts to decrypt a body, by result.
+    pub bodies: Vec<(&'static str, u64)>,
+    /// Transactional messages that arrived out of sequence, by reason.
+    pub out_of_sequence: Vec<(&'static str, u64)>,
+    /// The clock skew between senders and this machine.
+    pub skew: SkewReading,
+    /// The usage and health of the store.
+    pub store: StoreCondition,
 }
 
-impl From<RouteStats> for RouteStatus {
-    fn from(route: RouteStats) -> Self {
-        let RouteStats { reading, waiting, .. } = route;
-        Self {
-            name: route.name,
-            queue: route.queue,
-            format_names: route.format_names,
-            connector: route.connector,
-            state: route.state.word().to_owned(),
-            reason: route.state.reason().map(str::to_owned),
-            received_messages: reading.received(),
-            duplicates: reading.duplicates,
-            confirmed_messages: reading.confirmed,
-            rejected_messages: route.refused,
-            dead_lettered_messages: reading.dead_lettered,
-            set_aside_messages: route.set_aside,
-            queue_messages: waiting.messages,
-            queue_bytes: waiting.bytes,
-            queue_oldest_seconds: waiting.oldest_age_s.unwrap_or(0),
-        }
-    }
+/// The statistics of one queue, or of an aggregated group of queues.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueueMetrics {
+    /// The queue name, in MSMQ notation.
+    pub name: String,
+    /// The number of messages in the queue.
+    pub messages: u64,
+    /// The total size of the messages, in bytes.
+    pub bytes: u64,
+    /// The age of the message at the head, in seconds; 0 if the queue is empty.
+    pub oldest: u64,
+    /// The size limit in bytes; only for a route's queue.
+    pub quota: Option<u64>,
 }
 
-impl From<RouteStats> for ReturnRouteStatus {
-    fn from(route: RouteStats) -> Self {
-        Self {
-            name: route.name,
-            queue: route.queue,
-            connector: route.connector,
-            destination: route.destination,
-            state: route.state.word().to_owned(),
-            reason: route.state.reason().map(str::to_owned),
-            received_messages: route.reading.received(),
-            duplicates: route.reading.duplicates,
-            rejected_messages: route.refused,
-        }
-    }
+/// The figures of a route of either direction that only `/metrics` and `/readyz` show.
+#[derive(Clone, Debug, Default)]
+pub struct RouteMetrics {
+    /// Whether `/readyz` depends on this route.
+    pub is_required: bool,
+    /// The reasons why the route cannot forward, one sentence each.
+    pub not_ready: Vec<String>,
+    /// The route's counters.
+    pub reading: RouteReading,
 }
 
 /// Messages refused for one reason since the start.
@@ -182,6 +210,9 @@ pub struct KeyCacheStatus {
     pub rsa_operations: u64,
     /// The total time of the RSA operations, in milliseconds.
     pub rsa_ms: u64,
+    /// The same, exactly.
+    #[serde(skip)]
+    pub rsa_time: Duration,
     /// The private keys, published ones first.
     pub private_keys: Vec<PrivateKeyStatus>,
 }
@@ -213,6 +244,7 @@ impl KeyCacheStatus {
             evictions,
             rsa_operations,
             rsa_ms: millis(*rsa_time),
+            rsa_time: *rsa_time,
             private_keys: private_keys.iter().map(PrivateKeyStatus::new).collect(),
         }
     }
@@ -247,7 +279,7 @@ pub struct QueueManagerStatus {
 }
 
 /// The status of a route from MSMQ to a broker.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RouteStatus {
     /// The route name.
     pub name: String,
@@ -280,6 +312,12 @@ pub struct RouteStatus {
     pub queue_bytes: u64,
     /// The age of the oldest waiting message, in seconds.
     pub queue_oldest_seconds: u64,
+    /// The time from storing a message to its confirm.
+    #[serde(skip)]
+    pub latency: LatencyReading,
+    /// What only `/metrics` shows.
+    #[serde(skip)]
+    pub metrics: RouteMetrics,
 }
 
 /// The status of one queue: a row of `queue list --json`.
@@ -306,7 +344,7 @@ impl QueueStatus {
 }
 
 /// The status of one MSMQ session.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SessionStatus {
     /// The peer's address.
     pub peer: String,
@@ -333,6 +371,15 @@ pub struct ConnectorStatus {
     pub reason: Option<String>,
     /// Connection attempts since it was last connected.
     pub attempt: u32,
+    /// Whether all of its connections are up. The fields above are about one of them.
+    #[serde(skip)]
+    pub is_up: bool,
+    /// Whether the broker blocks publishing on one of them.
+    #[serde(skip)]
+    pub is_blocked: bool,
+    /// How often a lost connection was re-established.
+    #[serde(skip)]
+    pub reconnects: u64,
 }
 
 impl ConnectorStatus {
@@ -345,12 +392,12 @@ impl ConnectorStatus {
             Status::Blocked { peer, reason } => ("blocked", Some(peer.clone()), Some(reason.clone()), 0),
             Status::Closed => ("closed", None, None, 0),
         };
-        Self { name: name.to_owned(), state: state.to_owned(), peer, reason, attempt }
+        Self { name: name.to_owned(), state: state.to_owned(), peer, reason, attempt, ..Self::default() }
     }
 }
 
 /// The status of a route from a broker to MSMQ.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ReturnRouteStatus {
     /// The route name.
     pub name: String,
@@ -370,4 +417,15 @@ pub struct ReturnRouteStatus {
     pub duplicates: u64,
     /// Messages refused.
     pub rejected_messages: u64,
+    /// What only `/metrics` shows.
+    #[serde(skip)]
+    pub metrics: RouteMetrics,
+}
+
+impl Status {
+    /// Returns the names and metrics of the routes of both directions.
+    pub(crate) fn route_metrics(&self) -> impl Iterator<Item = (&String, &RouteMetrics)> + Clone {
+        let from_msmq = self.routes.iter().map(|route| (&route.name, &route.metrics));
+        from_msmq.chain(self.return_routes.iter().map(|route| (&route.name, &route.metrics)))
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use connector_api::IncomingMessage;
 use connector_api::memory::PublishResponse;
-use mqbridge::bridge::{MoveRequest, QueueError, ReplayRequest};
+use mqbridge::bridge::{QueueError, Selector};
 use mqbridge::store::StoreError;
 use msmq::wire::{
     DeliveryMode, FinalAckBody, MessageClass, MessageId, OrderAckBody, QueueField, UserMessage, WideText,
@@ -16,6 +16,7 @@ use rand::seq::IndexedRandom;
 use super::audit::{body, number_in, place};
 use super::site::{LARGE, MISTYPED_QUEUE, OUTWARD, Outward, Site, TOO_LARGE, UNKNOWN_HOST};
 use crate::harness::orders_route::{FAILED, ORDERS, between, replay, treat};
+use crate::harness::queue_admin::MoveRequest;
 use crate::harness::sender::{connect, encoded, message_to, send_all};
 use crate::harness::setup::incoming;
 
@@ -133,7 +134,7 @@ impl Site {
                 self.ahead += 2 * LIFETIME;
                 self.setup.set_forward(self.ahead.into());
             }
-            Step::Replay(queue) => self.check(replay(&self.running.bridge, ReplayRequest::new(queue)).await),
+            Step::Replay(queue) => self.check(replay(&self.running.bridge, &queue, Selector::default()).await),
             Step::Move { from, to, limit } => {
                 self.check(self.running.order(MoveRequest { limit: Some(limit), ..between(&from, &to) }).await);
             }

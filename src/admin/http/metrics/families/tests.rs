@@ -3,87 +3,45 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use msmq::net::{SessionCounts, SessionLimits};
+use msmq::net::SessionCounts;
 use msmq::wire::MessageClass;
 
 use super::*;
 use crate::bridge::{
-    ConnectorStats, ConnectorStatus, DecryptionStats, DirectoryStats, DirectoryStatus, QueueManagerStatus, QueueStats,
-    QueueStatus, RouteState, SessionStats,
+    BridgeMetrics, ConnectorStatus, DirectoryStatus, KeyCacheStatus, OutgoingStatus, QueueMetrics, ReturnRouteStatus,
+    SessionStatus,
 };
 use crate::directory::cached::CacheCounts;
-use crate::security::KeyCacheStats;
 use crate::store::{StoreCondition, VolumeSpace};
 use crate::telemetry::{LatencyReading, OutwardReading, Refusal, RouteReading, SkewReading};
 
-fn figures() -> BridgeSnapshot {
-    BridgeSnapshot {
-        queue_manager: QueueManagerStatus::default(),
+fn metrics() -> BridgeMetrics {
+    BridgeMetrics {
         started_at: 101,
-        is_ready: true,
-        not_ready: Vec::new(),
         reloads: (102, 103),
-        routes: vec![RouteStats {
-            queue: r"private$\in".to_owned(),
-            is_required: true,
-            is_ready: false,
-            latency: Some(LatencyReading { cumulative: (220..=234).collect(), sum: 0.25 }),
-            set_aside: 240,
-            ..route("in", 200)
-        }],
-        return_routes: vec![route("back", 300)],
         refusals: BTreeMap::from([
             (refusal("", "unknown-queue", MessageClass::NACK_BAD_DST_Q), 401),
             (refusal("in", "expired", MessageClass::NACK_REACH_QUEUE_TIMEOUT), 402),
         ]),
-        refused: BTreeMap::new(),
-        refused_without_route: 0,
-        stored: Vec::new(),
+        discards: vec![Discards { route: "in".to_owned(), reason: "purged", messages: 706 }],
         queues: vec![
-            QueueStats { name: "a".to_owned(), messages: 411, bytes: 412, oldest: 413, quota: Some(414) },
-            QueueStats { name: "b".to_owned(), messages: 415, bytes: 416, oldest: 417, quota: None },
+            QueueMetrics { name: "a".to_owned(), messages: 411, bytes: 412, oldest: 413, quota: Some(414) },
+            QueueMetrics { name: "b".to_owned(), messages: 415, bytes: 416, oldest: 417, quota: None },
         ],
-        outgoing: Vec::new(),
-        destinations: BTreeMap::from([("failing", 421), ("idle", 422)]),
+        stalled: vec![("outgoing:*".to_owned(), 423)],
         outward: OutwardReading { sent: 431, resent: 432, expired: 433, order_acks: 434 },
-        unacknowledged: 441,
-        final_acks_owed: 442,
-        final_acks_awaited: 443,
-        sessions: SessionStats {
-            each: Vec::new(),
-            open: vec![("acceptor", 451), ("initiator", 452)],
-            pending: 453,
-            places: SessionLimits { open: 454, pending: 455 },
-            tally: SessionCounts {
-                opened: vec![("acceptor", 456), ("initiator", 457)],
-                closes: vec![("evicted", 458)],
-                malformed: vec![("BaseHeader", 459)],
-                twins: 460,
-            },
+        session_limit: 454,
+        pending_connections: 453,
+        session_counts: SessionCounts {
+            opened: vec![("acceptor", 456), ("initiator", 457)],
+            closes: vec![("evicted", 458)],
+            malformed: vec![("BaseHeader", 459)],
+            twins: 460,
         },
         signatures: vec![("genuine", 471), ("bad-signature", 472)],
         bodies: vec![("opened", 473), ("failed", 474)],
         out_of_sequence: vec![("gap", 475), ("stale", 476)],
-        opener: DecryptionStats {
-            cache: KeyCacheStats {
-                hits: 1000,
-                misses: 501,
-                joined: 2000,
-                evictions: 502,
-                rsa_operations: 503,
-                machines: 504,
-                keys: 505,
-            },
-            rsa_time: Duration::from_millis(506_500),
-            private_keys: Vec::new(),
-        },
         skew: SkewReading { ahead: 511, behind: 512 },
-        connectors: vec![connector("c", true, 521), connector("d", false, 522)],
-        directory: Some(DirectoryStats {
-            is_up: true,
-            cache: Some(CacheCounts { hits: 531, misses: 532, lookups: 533 }),
-            status: DirectoryStatus::default(),
-        }),
         store: StoreCondition {
             used: 541,
             quota: 542,
@@ -96,24 +54,74 @@ fn figures() -> BridgeSnapshot {
     }
 }
 
-/// Builds a connector that is either up or blocked.
-fn connector(name: &str, is_up: bool, reconnects: u64) -> ConnectorStats {
-    let status = ConnectorStatus::default();
-    ConnectorStats { name: name.to_owned(), is_up, is_blocked: !is_up, reconnects, status }
+fn status() -> Status {
+    let pull = PullStatus {
+        route: "in".to_owned(),
+        queue: String::new(),
+        state: "standby".to_owned(),
+        reason: None,
+        pulled_messages: 601,
+        given_back_messages: 602,
+        repeated_messages: 603,
+        last_age_s: 604,
+    };
+    let name = || "in".to_owned();
+    let balance =
+        RouteBalance { route: name(), accepted: 701, delivered: 702, waiting: 703, kept: 704, discarded: 705 };
+    let outgoing = |state: &str| OutgoingStatus { state: state.to_owned(), ..OutgoingStatus::default() };
+    let busy = OutgoingStatus { unacknowledged_messages: 441, final_acks_awaited: 443, ..outgoing("failing") };
+    let session = |role: &str| SessionStatus { role: role.to_owned(), ..SessionStatus::default() };
+    let users_by_sid = CacheCounts { hits: 531, misses: 532, lookups: 533 };
+    let cache = Some(CacheReport { users_by_sid, ..CacheReport::default() });
+    Status {
+        ready: true,
+        final_acks_owed: 442,
+        routes: vec![RouteStatus {
+            name: name(),
+            queue: r"private$\in".to_owned(),
+            connector: "in-connector".to_owned(),
+            set_aside_messages: 240,
+            latency: LatencyReading { cumulative: (220..=234).collect(), sum: 0.25 },
+            metrics: RouteMetrics { is_required: true, not_ready: vec![String::new()], ..route(200) },
+            ..RouteStatus::default()
+        }],
+        return_routes: vec![ReturnRouteStatus {
+            name: "back".to_owned(),
+            queue: "back-queue".to_owned(),
+            connector: "back-connector".to_owned(),
+            metrics: route(300),
+            ..ReturnRouteStatus::default()
+        }],
+        outgoing: vec![busy, outgoing("idle"), outgoing("idle"), outgoing("stopped")],
+        sessions: ["acceptor", "initiator", "initiator"].map(session).into(),
+        directory: Some(DirectoryStatus { cache, ..DirectoryStatus::default() }),
+        connectors: vec![connector("c", true, 521), connector("d", false, 522)],
+        key_cache: KeyCacheStatus {
+            hits: 1000,
+            misses: 501,
+            joined: 2000,
+            evictions: 502,
+            rsa_operations: 503,
+            machines: 504,
+            keys: 505,
+            rsa_time: Duration::from_millis(506_500),
+            ..KeyCacheStatus::default()
+        },
+        pulls: vec![pull],
+        balances: vec![balance],
+        metrics: metrics(),
+        ..Status::default()
+    }
 }
 
-/// Builds a route to MSMQ whose counters start at `base`.
-fn route(name: &str, base: u64) -> RouteStats {
-    RouteStats {
-        name: name.to_owned(),
-        queue: format!("{name}-queue"),
-        format_names: Vec::new(),
-        destination: String::new(),
-        connector: format!("{name}-connector"),
-        is_required: false,
-        is_ready: true,
-        not_ready: Vec::new(),
-        state: RouteState::Waiting,
+/// Builds a connector that is either up or blocked.
+fn connector(name: &str, is_up: bool, reconnects: u64) -> ConnectorStatus {
+    ConnectorStatus { name: name.to_owned(), is_up, is_blocked: !is_up, reconnects, ..ConnectorStatus::default() }
+}
+
+/// Builds the metrics of a route whose counters start at `base`.
+fn route(base: u64) -> RouteMetrics {
+    RouteMetrics {
         reading: RouteReading {
             express: base + 1,
             recoverable: base + 2,
@@ -130,11 +138,10 @@ fn route(name: &str, base: u64) -> RouteStats {
             unparsed: base + 13,
             in_flight: base + 14,
             unread_bodies: base + 15,
+            dropped: base + 99,
+            possible_duplicates: base + 98,
         },
-        latency: None,
-        refused: 0,
-        waiting: QueueStatus::default(),
-        set_aside: 0,
+        ..RouteMetrics::default()
     }
 }
 
@@ -215,8 +222,10 @@ mqbridge_queue_bytes{queue="b"} 416
 mqbridge_queue_quota_bytes{queue="a"} 414
 mqbridge_queue_oldest_seconds{queue="a"} 413
 mqbridge_queue_oldest_seconds{queue="b"} 417
-mqbridge_destinations{state="failing"} 421
-mqbridge_destinations{state="idle"} 422
+mqbridge_destinations{state="connected"} 0
+mqbridge_destinations{state="failing"} 1
+mqbridge_destinations{state="idle"} 2
+mqbridge_destinations{state="waiting"} 0
 mqbridge_outgoing_stalled_seconds{queue="outgoing:*"} 423
 mqbridge_sent_messages_total 431
 mqbridge_resent_messages_total 432
@@ -225,9 +234,9 @@ mqbridge_unacknowledged_messages 441
 mqbridge_final_acks_awaited 443
 mqbridge_final_acks_owed 442
 mqbridge_order_acks_sent_total 434
-mqbridge_possible_duplicates_total{route="back"} 399
-mqbridge_sessions{role="acceptor"} 451
-mqbridge_sessions{role="initiator"} 452
+mqbridge_possible_duplicates_total{route="back"} 398
+mqbridge_sessions{role="acceptor"} 1
+mqbridge_sessions{role="initiator"} 2
 mqbridge_sessions_limit 454
 mqbridge_pending_connections 453
 mqbridge_session_opens_total{role="acceptor"} 456
@@ -269,52 +278,9 @@ mqbridge_state_volume_reserve_bytes 546"#;
 
 #[test]
 fn every_value_is_exported_under_its_metric_name() {
-    let pull = PullStatus {
-        route: "in".to_owned(),
-        queue: String::new(),
-        state: "standby".to_owned(),
-        reason: None,
-        pulled_messages: 601,
-        given_back_messages: 602,
-        repeated_messages: 603,
-        last_age_s: 604,
-    };
-    let route = || "in".to_owned();
-    let balance =
-        RouteBalance { route: route(), accepted: 701, delivered: 702, waiting: 703, kept: 704, discarded: 705 };
-    let discards = Discards { route: route(), reason: "purged", messages: 706 };
-    let counter = |name, directions, route: &str, count| CounterFamily {
-        name,
-        help: "",
-        directions,
-        by_route: vec![(route.to_owned(), count)],
-    };
-    let text = write(&MetricsSnapshot {
-        figures: figures(),
-        counters: vec![
-            counter("mqbridge_dropped_messages_total", &[Direction::FromMsmq], "in", 299),
-            counter("mqbridge_possible_duplicates_total", &[Direction::ToMsmq], "back", 399),
-        ],
-        stalled: vec![("outgoing:*".to_owned(), 423)],
-        pulls: vec![pull],
-        balances: vec![balance],
-        discards: vec![discards],
-    });
+    let text = write(&status());
     let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
     let (build, rest) = samples.split_first().unwrap();
     assert_eq!(*build, format!("mqbridge_build_info{{version=\"{RELEASE}\",commit=\"{COMMIT}\"}} 1"));
     assert_eq!(rest, EXPECTED.lines().collect::<Vec<_>>());
-}
-
-#[test]
-fn a_counter_of_both_directions_is_one_family() {
-    let directions = &[Direction::FromMsmq, Direction::ToMsmq];
-    let by_route = vec![("in".to_owned(), 1), ("back".to_owned(), 2)];
-    let counters = [CounterFamily { name: "a_total", help: "A.", directions, by_route }];
-    let mut text = PrometheusWriter::default();
-    for direction in directions {
-        table_counters(&mut text, &counters, *direction);
-    }
-    let expected = "# HELP a_total A.\n# TYPE a_total counter\na_total{route=\"in\"} 1\na_total{route=\"back\"} 2\n";
-    assert_eq!(text.finish(), expected);
 }

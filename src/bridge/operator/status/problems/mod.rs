@@ -23,14 +23,10 @@ use std::sync::PoisonError;
 use msmq::Moment;
 use serde::{Deserialize, Serialize};
 
-use super::pulls::PullStatus;
+use super::BridgeView;
 use super::refusals::RecentRefusal;
-use super::report::StatusReport;
-use super::sharing::SharedRoutes;
-use super::{BridgeView, RouteModes};
 use crate::bridge::encryption::key_use::KeyUse;
-pub(crate) use crate::bridge::routes::redaction::Audience;
-use crate::bridge::services::balance::RouteBalance;
+pub use crate::bridge::routes::redaction::Audience;
 use crate::config::reading::problem::Escaped;
 
 /// A problem that needs an operator's attention. Its texts are single lines without control characters.
@@ -92,40 +88,7 @@ pub(super) struct Facts {
     pub(super) lapses_at: Option<Moment>,
 }
 
-/// The answer to a status request: the released report, the problems, the pulled queues and the balances.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct FullStatus {
-    #[serde(flatten)]
-    pub(crate) report: StatusReport,
-    #[serde(default)]
-    pub(crate) problems: Vec<Problem>,
-    #[serde(default)]
-    pub(crate) pulls: Vec<PullStatus>,
-    #[serde(default)]
-    pub(crate) balances: Vec<RouteBalance>,
-    #[serde(default)]
-    pub(crate) bridges: SharedRoutes,
-    #[serde(default)]
-    pub(crate) modes: RouteModes,
-    /// Only for the operator, because it names senders.
-    #[serde(default)]
-    pub(crate) key_use: Vec<KeyUse>,
-}
-
 impl BridgeView {
-    /// Returns the status report with its problems. Reads the store.
-    pub(crate) fn full_status(&self, audience: Audience) -> FullStatus {
-        FullStatus {
-            report: self.figures_for(audience).into(),
-            problems: self.problems(audience),
-            pulls: self.pulls(),
-            balances: self.balances(),
-            bridges: self.shared_routes(),
-            modes: self.modes(),
-            key_use: if audience == Audience::Operator { self.key_use() } else { Vec::new() },
-        }
-    }
-
     pub(crate) fn key_use(&self) -> Vec<KeyUse> {
         self.decryptor.key_use()
     }

@@ -17,7 +17,7 @@ use crate::bridge::services::queue_names::PREFIX;
 use crate::store::{Depth, StoreError};
 
 /// The status of one outgoing queue.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct OutgoingStatus {
     /// The queue's name in the store.
     pub queue: String,
