@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use connector_api::{BrokerEntity, Connector, FaultKind, InletError};
+use connector_api::{BrokerEntity, Connector, Fault, FaultKind, InletError};
 use msmq::wire::QueuePath;
 use serde_json::{Map, Value, json};
 
@@ -221,7 +221,7 @@ async fn check_online(
     for (name, connector) in connectors {
         let looked = match connector {
             Ok(connector) => broker_problems(connector.as_ref(), config, name, TIMEOUT).await,
-            Err(why) => Err(why.to_string()),
+            Err(why) => Err(Fault::plain(FaultKind::Other, why.to_string())),
         };
         let broker_problems = match looked {
             Ok((missing, unchecked)) => {
@@ -233,7 +233,8 @@ async fn check_online(
             }
             Err(why) => vec![why],
         };
-        for why in broker_problems {
+        for fault in broker_problems {
+            let why = &fault.reveal().reason;
             exit = report_failure(context, &format!("connector {name}: {why}"));
         }
         let (of_api, more) = management::check(config, name, context, promises).await;
@@ -250,20 +251,23 @@ async fn check_online(
     (if of_domain == Exit::Done { exit } else { Exit::Failed }, findings.and(problems))
 }
 
-/// Returns a description of each broker resource that is missing or unusable, and why there may be more.
+/// Returns a fault for each broker resource that is missing or unusable, and why there may be more.
 async fn broker_problems(
     connector: &dyn Connector,
     config: &Config,
     name: &str,
     timeout: Duration,
-) -> Result<(Vec<String>, Option<String>), String> {
+) -> Result<(Vec<Fault>, Option<String>), Fault> {
     let mut broker_problems = connector.missing(&places(config, name), timeout).await?;
     for place in places_of_frameworks(config, name) {
-        for problem in &mut broker_problems {
-            let fault = connector.fault(problem);
+        for fault in &mut broker_problems {
             if fault.reveal().subject == place.to_string() {
                 let what = if matches!(place, BrokerEntity::Queue(_)) { "queue" } else { "exchange" };
-                *problem = format!("{}; create the {what} in RabbitMQ{FRAMEWORK_ADVICE}", fault.reveal().cause);
+                *fault = Fault::new(
+                    fault.kind(),
+                    &fault.reveal().cause,
+                    format!("create the {what} in RabbitMQ{FRAMEWORK_ADVICE}"),
+                );
             }
         }
     }
@@ -274,8 +278,8 @@ async fn broker_problems(
     Ok((broker_problems, connector.why_unchecked(timeout).await?))
 }
 
-/// Returns a description of each shared ledger that can't be opened, except missing ones that their routes declare.
-async fn ledger_problems(connector: &dyn Connector, config: &Config, name: &str, timeout: Duration) -> Vec<String> {
+/// Returns a fault for each shared ledger that can't be opened, except missing ones that their routes declare.
+async fn ledger_problems(connector: &dyn Connector, config: &Config, name: &str, timeout: Duration) -> Vec<Fault> {
     let mut problems = Vec::new();
     for route in config.return_routes.iter().filter(|route| route.from.connector == name) {
         let Some(ledger) = &route.from.ledger else { continue };
@@ -283,14 +287,13 @@ async fn ledger_problems(connector: &dyn Connector, config: &Config, name: &str,
             && connector
                 .missing(&[BrokerEntity::Queue(ledger.to_owned())], timeout)
                 .await
-                .is_ok_and(|it| it.iter().any(|why| connector.fault(why).kind() != FaultKind::Connection))
+                .is_ok_and(|it| it.iter().any(|fault| fault.kind() != FaultKind::Connection))
         {
             continue;
         }
         let opened = tokio::time::timeout(timeout, connector.stream(&route.name, ledger)).await;
-        let error = opened.map_or_else(|_| Some(InletError::new("the broker does not answer")), Result::err);
-        let fault = error.map(|error| crate::config::unopened_ledger(ledger, connector.fault(&error.reason)));
-        problems.extend(fault.map(|fault| fault.reveal().reason.clone()));
+        let late = |_| Err(InletError(Fault::plain(FaultKind::Other, "the broker does not answer")));
+        problems.extend(opened.unwrap_or_else(late).err().map(|error| crate::config::unopened_ledger(ledger, error.0)));
     }
     problems
 }

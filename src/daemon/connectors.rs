@@ -49,7 +49,7 @@ pub(crate) fn make(name: &str, config: &ConnectorConfig) -> Result<Arc<dyn Conne
     let connector: Arc<dyn Connector> = match &config.protocol {
         Protocol::Amqp091 => {
             let broker = config.broker.with_uris(|_| Ok::<_, MakeConnectorError>(brokers(&uris)))?;
-            Arc::new(Amqp091Connector::for_broker(name, broker)?)
+            Arc::new(Amqp091Connector::new(name, broker)?)
         }
         #[cfg(feature = "amqp10")]
         Protocol::Amqp10(own) => amqp10::make(name, config, own, &uris)?,

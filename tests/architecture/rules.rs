@@ -83,18 +83,6 @@ const RULES: &[Rule] = &[
     ban("src/admin/page", &["reveal", "Operator"], &[]),
     ban("src/admin/http", &["reveal", "Operator"], &[]),
     ban("src/bridge/operator/status", &["reveal"], &[]),
-    // An error that stops a route is made from a fault, through the `Reporter`. Otherwise it has no remedy.
-    ban(
-        "connectors",
-        &["DeliveryError::retry", "DeliveryError::Retry", "DeliveryError::Unroutable", "InletError::new"],
-        &[
-            "connectors/api",
-            "connectors/amqp091/src/reported.rs",
-            "connectors/amqp10/src/reported.rs",
-            // Turns one reported error into another.
-            "connectors/amqp091/src/declarations.rs",
-        ],
-    ),
     // Tickets stay in memory.
     ban("crates/kerberos/src", &["ccache*", "mqbridge"], &[]),
     ban("src/store", &["begin_write"], &["src/store/writer.rs"]),
@@ -146,18 +134,6 @@ fn the_code_keeps_every_rule() {
     let violations: Vec<_> =
         RULES.iter().flat_map(|rule| sources.iter().flat_map(|source| rule.violations(source))).collect();
     assert!(violations.is_empty(), "{violations:#?}");
-}
-
-/// A struct literal or another name would get around the rule for these errors, which sees only paths.
-#[test]
-fn no_connector_makes_an_error_without_naming_its_constructor() {
-    for source in source::read("connectors").into_iter().filter(|it| !it.file.starts_with("connectors/api")) {
-        let text = std::fs::read_to_string(&source.file).unwrap();
-        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        for code in ["InletError { reason", "InletError as ", "DeliveryError as ", "DeliveryError::*"] {
-            assert!(!text.contains(code), "{}: {code}", source.file.display());
-        }
-    }
 }
 
 #[test]

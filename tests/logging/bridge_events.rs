@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use connector_api::memory::MemoryConnector;
-use connector_api::{BrokerEntity, Connector, Inlet, InletOptions, Outlet, OutletOptions, Status};
+use connector_api::{BrokerEntity, Connector, Fault, Inlet, InletOptions, Outlet, OutletOptions, Status};
 use futures_util::future::BoxFuture;
 use mqbridge::bridge::BridgeParts;
 use mqbridge::security::{BodyEncryptionKey, Cipher, Provider};
@@ -165,7 +165,7 @@ impl Connector for HangingConnector {
         self.0.inlet(options)
     }
 
-    fn probe(&self, timeout: Duration) -> BoxFuture<'_, Result<(), String>> {
+    fn probe(&self, timeout: Duration) -> BoxFuture<'_, Result<(), Fault>> {
         self.0.probe(timeout)
     }
 
@@ -173,7 +173,7 @@ impl Connector for HangingConnector {
         &'a self,
         wanted: &'a [BrokerEntity],
         timeout: Duration,
-    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    ) -> BoxFuture<'a, Result<Vec<Fault>, Fault>> {
         self.0.missing(wanted, timeout)
     }
 

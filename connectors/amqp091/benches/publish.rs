@@ -84,7 +84,7 @@ async fn measure(broker: &PrivateBroker, queue: &'static str, way: impl Fn(Strin
 }
 
 async fn connector_in_bursts(uri: String, queue: &'static str) {
-    let connector = Amqp091Connector::for_broker("bench", BrokerConfig::new(vec![uri.parse().unwrap()])).unwrap();
+    let connector = Amqp091Connector::new("bench", BrokerConfig::new(vec![uri.parse().unwrap()])).unwrap();
     let options = OutletOptions { route: "bench".to_owned(), max_in_flight: WINDOW as usize };
     let mut outlet = connector.outlet(options).await;
     let body = Bytes::from(vec![b'x'; BODY]);

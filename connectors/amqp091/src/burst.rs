@@ -7,8 +7,6 @@ use std::task::{Context, Poll, Waker};
 use connector_api::{BurstSettlement, DeliveryError, Settlement};
 use futures_util::{FutureExt, StreamExt, stream};
 
-use crate::reported;
-
 type BurstOutcome = Result<(), DeliveryError>;
 
 #[derive(Debug)]
@@ -123,7 +121,7 @@ impl OutcomeSetter {
 impl Drop for OutcomeSetter {
     fn drop(&mut self) {
         if !self.is_settled {
-            self.set(Err(reported::shutdown()));
+            self.set(Err(DeliveryError::interrupted("the async runtime has shut down")));
         }
     }
 }
@@ -159,13 +157,13 @@ mod tests {
         let mut poll = || (stream.poll_next_unpin(&mut Context::from_waker(&waker)), wakeups.0.load(Ordering::SeqCst));
         assert_eq!(poll(), (Poll::Pending, 0));
         third.settle(Ok(()));
-        second.settle(Err(DeliveryError::retry("nack")));
+        second.settle(Err(DeliveryError::interrupted("nack")));
         assert_eq!(poll(), (Poll::Pending, 0));
         first.settle(Ok(()));
-        assert_eq!(poll(), (Poll::Ready(Some(vec![Ok(()), Err(DeliveryError::retry("nack")), Ok(())])), 1));
+        assert_eq!(poll(), (Poll::Ready(Some(vec![Ok(()), Err(DeliveryError::interrupted("nack")), Ok(())])), 1));
         drop(fourth);
         let (Poll::Ready(Some(last)), 2) = poll() else { unreachable!("a dropped settler settles its message") };
-        assert!(matches!(last[..], [Err(DeliveryError::Retry { .. })]));
+        assert!(matches!(last[..], [Err(DeliveryError::Retry(_))]));
         assert_eq!(poll(), (Poll::Ready(None), 2));
     }
 

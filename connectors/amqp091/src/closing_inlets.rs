@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use connector_api::Fault;
 use futures_util::stream::Peekable;
 use futures_util::{FutureExt, StreamExt};
 use lapin::Consumer;
@@ -48,7 +49,7 @@ impl ClosingInlets {
         runtime: &Handle,
         deliveries: Arc<ChannelDeliveries>,
         consumer: Peekable<Consumer>,
-        lost: watch::Receiver<Option<String>>,
+        lost: watch::Receiver<Option<Fault>>,
     ) -> oneshot::Receiver<()> {
         let registration = self.register(deliveries.source.queue.as_str());
         let (tell, told) = oneshot::channel();
@@ -91,7 +92,7 @@ impl ClosingInlets {
 async fn depart(
     deliveries: Arc<ChannelDeliveries>,
     mut consumer: Peekable<Consumer>,
-    mut lost: watch::Receiver<Option<String>>,
+    mut lost: watch::Receiver<Option<Fault>>,
     Registration { mut is_wanted, returning }: Registration,
     tell: oneshot::Sender<()>,
 ) {

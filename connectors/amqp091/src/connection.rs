@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_rs::Runtime;
 use async_rs::traits::Reactor;
-use connector_api::{BrokerUri, Fault};
+use connector_api::{BrokerUri, Fault, FaultKind};
 use futures_util::future::{Either, join_all};
 use lapin::tcp::AsyncTcpStream;
 use lapin::{Connection, ConnectionProperties};
@@ -27,7 +27,7 @@ use crate::error::{ConnectError, ConnectStage, OpenError, is_unanswered};
 use crate::request_limit::RequestLimit;
 use crate::runtime::SanitizingRuntime;
 use crate::sanitize::SanitizedStream;
-use crate::settings::{ConnectionPurpose, Settings};
+use crate::settings::{CONNECT_TIMEOUT, ConnectionPurpose, Settings};
 use crate::{login, tls};
 
 /// How long the broker may still count a channel against its limits after the channel was closed.
@@ -45,7 +45,7 @@ pub(crate) struct BrokerConnection {
     /// The negotiated maximum frame size, in bytes.
     pub(crate) frame_max: usize,
     /// The reason why the connection was lost; `None` while it is up.
-    pub(crate) lost: watch::Sender<Option<String>>,
+    pub(crate) lost: watch::Sender<Option<Fault>>,
     /// Whether the broker has blocked publishing (`connection.blocked`).
     pub(crate) blocked: watch::Sender<bool>,
     /// Cancelled when the broker does not open a channel, which no queue can cause.
@@ -106,7 +106,7 @@ impl BrokerConnection {
         let connection = timeout(limit, connecting).await.map_err(silent)??;
         let frame_max = connection.configuration().frame_max() as usize;
         let request_limit = RequestLimit {
-            limit: settings.broker.confirm_timeout.max(uri.connection_timeout().unwrap_or(settings.connect_timeout)),
+            limit: settings.broker.confirm_timeout.max(uri.connection_timeout().unwrap_or(CONNECT_TIMEOUT)),
             connection: connection.status().clone(),
             backlog: line.0.backlog.clone(),
         };
@@ -192,17 +192,17 @@ impl BrokerConnection {
         self.line.0.hang_up();
     }
 
-    /// Closes the socket and reports `reason` to all users of the connection.
-    pub(crate) fn give_up(&self, reason: &str) {
+    /// Closes the socket and reports `fault` to all users of the connection.
+    pub(crate) fn give_up(&self, fault: Fault) {
         self.line.0.hang_up();
-        self.lost.send_replace(Some(reason.to_owned()));
+        self.lost.send_replace(Some(fault));
     }
 }
 
 /// Waits until the connection is lost.
-pub(crate) async fn loss(lost: &mut watch::Receiver<Option<String>>) -> String {
+pub(crate) async fn loss(lost: &mut watch::Receiver<Option<Fault>>) -> Fault {
     let found = lost.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
-    found.unwrap_or_else(|| "the connector was dropped".to_owned())
+    found.unwrap_or_else(|| Fault::plain(FaultKind::Connection, "the connector was dropped"))
 }
 
 async fn resolve(uri: &BrokerUri) -> Result<Vec<SocketAddr>, ConnectError> {

@@ -6,16 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use connector_api::{
-    BurstSettlement, DeliveryError, Fault, FaultKind, Message, Outlet, QueueDeclaration, Reporter, Settlement,
-};
+use connector_api::{BurstSettlement, DeliveryError, Fault, FaultKind, Message, Outlet, QueueDeclaration, Settlement};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use tokio::time::{Sleep, sleep, timeout};
 
 use crate::connection::BrokerConnection;
 use crate::error::{CONNECTION_LOST, OpenError};
-use crate::reported;
 use crate::settings::Settings;
 use crate::side_connections::SideConnections;
 use crate::topology::{CreationLocks, DeclareError, Declarer};
@@ -48,12 +45,11 @@ struct Topology {
     needs_repair: AtomicBool,
     /// Whether the first queue is bound, and has the dead letters of its declaration.
     keeps_expired: AtomicBool,
-    reporter: Arc<Reporter>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
 struct DeclareFailure {
-    reason: String,
+    fault: Fault,
     stops_route: bool,
 }
 
@@ -63,13 +59,11 @@ impl Declarations {
     }
 
     pub(crate) fn set(&self, route: &str, queues: Vec<QueueDeclaration>) {
-        let reporter = Arc::clone(&self.settings.reporter);
         let topology = Topology {
             queues,
             problem: Mutex::default(),
             needs_repair: AtomicBool::default(),
             keeps_expired: AtomicBool::default(),
-            reporter,
         };
         lock(&self.routes).insert(route.to_owned(), Arc::new(topology));
     }
@@ -83,10 +77,10 @@ impl Declarations {
     }
 
     /// Returns the declaration error that blocks the route, if any.
-    pub(crate) fn held_up(&self, route: &str) -> Option<String> {
+    pub(crate) fn held_up(&self, route: &str) -> Option<Fault> {
         let topology = self.of(route)?;
         let problem = lock(&topology.problem).clone()?;
-        problem.stops_route.then_some(problem.reason)
+        problem.stops_route.then_some(problem.fault)
     }
 
     /// Creates the route's missing exchanges, queues and bindings on the node that `link` is connected to.
@@ -100,15 +94,15 @@ impl Declarations {
         let (reporter, stops_route) = (&self.settings.reporter, outcome.is_err());
         let problem = outcome
             .unwrap_or_else(Some)
-            .map(|error| DeclareFailure { reason: reporter.report(error.into()), stops_route });
+            .map(|error| DeclareFailure { fault: reporter.explain(error.into()), stops_route });
         let previous = std::mem::replace(&mut *lock(&topology.problem), problem.clone());
         let Some(problem) = problem else { return Ok(()) };
         if previous.as_ref() != Some(&problem) {
-            let (reason, fault) = (&problem.reason, reporter.fault(&problem.reason));
+            let words = problem.fault.reveal();
             let consequence = if stops_route { "the route waits" } else { "the route uses the bindings that exist" };
-            tracing::warn!(event = "declare_failed", route, reason, "{consequence}: {}", fault.reveal());
+            tracing::warn!(event = "declare_failed", route, reason = words.reason, "{consequence}: {words}");
         }
-        if stops_route { Err(OpenError::Other(problem.reason)) } else { Ok(()) }
+        if stops_route { Err(OpenError::Other(problem.fault.reveal().reason.clone())) } else { Ok(()) }
     }
 
     /// Declares on a separate connection: a failed declaration can close the connection, and other routes share `link`.
@@ -200,13 +194,11 @@ impl Outlet for RepairingOutlet {
 
 impl Topology {
     fn repair_after(&self, error: DeliveryError) -> DeliveryError {
-        let DeliveryError::Unroutable { reason } = error else { return error };
+        let DeliveryError::Unroutable(_) = error else { return error };
         self.needs_repair.store(true, Ordering::Relaxed);
-        let fault = self.reporter.fault(&reason).edit(|it| {
-            it.reason =
-                format!("returned as unroutable: {}; the route declares its queue and binding again", it.reason);
-        });
-        reported::retry(&self.reporter, fault)
+        DeliveryError::Retry(
+            error.fault().edit(|it| it.reason.push_str("; the route declares its queue and binding again")),
+        )
     }
 }
 

@@ -20,7 +20,6 @@ use crate::connection::BrokerConnection;
 use crate::entity_checks::refuses_access;
 use crate::error::describe;
 use crate::passive::inspect;
-use crate::reported;
 use crate::settings::{PROBE_CLOSE_LIMIT, Settings};
 
 const PREFIX: &str = "amq.rabbitmq.reply-to.";
@@ -84,7 +83,7 @@ impl DirectReplies {
                         let remedy = "raise the requester's timeout, or give it a reply queue";
                         Fault::new(FaultKind::Other, &cause, remedy).because(cause)
                     });
-                    errors.insert(address.to_owned(), reported::unroutable(&self.settings.reporter, fault));
+                    errors.insert(address.to_owned(), DeliveryError::Unroutable(fault));
                 }
                 Requester::Unknown(reason) => {
                     tracing::warn!(

@@ -134,11 +134,11 @@ fn property_or_header(text: Option<String>, header: &'static str, headers: &mut 
 fn short(what: &str, text: String) -> Result<ShortString, DeliveryError> {
     if text.contains('\0') {
         let reason = format!("the {what} contains a NUL, which AMQP does not allow there");
-        return Err(DeliveryError::Refused { reason });
+        return Err(DeliveryError::Refused(reason));
     }
     let length = text.len();
-    ShortString::try_new(text).map_err(|_| DeliveryError::Refused {
-        reason: format!("the {what} has {length} bytes, but AMQP allows at most {SHORT_STRING_MAX}"),
+    ShortString::try_new(text).map_err(|_| {
+        DeliveryError::Refused(format!("the {what} has {length} bytes, but AMQP allows at most {SHORT_STRING_MAX}"))
     })
 }
 
@@ -172,11 +172,9 @@ fn too_large(size: usize, frame_max: usize, headers: &Headers) -> DeliveryError 
     let largest = headers.iter().max_by_key(|(_, value)| value.table_size());
     let culprit = largest
         .map_or_else(String::new, |(name, value)| format!("; the largest is {name} with {} bytes", value.table_size()));
-    DeliveryError::Refused {
-        reason: format!(
-            "properties and headers need {size} bytes, but the connection's frame_max is {frame_max}{culprit}"
-        ),
-    }
+    DeliveryError::Refused(format!(
+        "properties and headers need {size} bytes, but the connection's frame_max is {frame_max}{culprit}"
+    ))
 }
 
 #[cfg(test)]
@@ -207,7 +205,7 @@ mod tests {
 
     fn refusal(message: Message, frame_max: usize) -> String {
         match Publish::encode(message, frame_max).unwrap_err() {
-            DeliveryError::Refused { reason } => reason,
+            DeliveryError::Refused(reason) => reason,
             other => panic!("{other:?}"),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use connector_api::{BrokerEntity, Fault, FaultKind, QueueCounts, Reporter};
+use connector_api::{BrokerEntity, Fault, FaultKind, QueueCounts};
 use lapin::ErrorKind;
 use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
@@ -16,14 +16,11 @@ const CONSUMER_POLLS: u32 = 20;
 const CONSUMER_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Returns why an exchange or queue is missing or unusable, or an error if the connection fails.
-pub(crate) async fn missing(
-    link: &BrokerConnection,
-    reporter: &Reporter,
-    place: &BrokerEntity,
-) -> Result<Option<String>, OpenError> {
+pub(crate) async fn missing(link: &BrokerConnection, place: &BrokerEntity) -> Result<Option<Fault>, OpenError> {
     let (BrokerEntity::Exchange(name) | BrokerEntity::Queue(name)) = place;
     let Ok(short) = ShortString::try_new(name.as_str()) else {
-        return Ok(Some(format!("{place}: AMQP allows names of at most 255 bytes, but this one has {}", name.len())));
+        let reason = format!("{place}: AMQP allows names of at most 255 bytes, but this one has {}", name.len());
+        return Ok(Some(Fault::plain(FaultKind::Other, reason)));
     };
     if matches!(place, BrokerEntity::Exchange(name) if name.is_empty()) {
         return Ok(None);
@@ -38,9 +35,9 @@ pub(crate) async fn missing(
         Err(error) if error.is_amqp_soft_error() => {
             let hint = if refuses_access(&error) { NO_PERMISSION_HINT } else { "" };
             let reason = format!("{place}: {}{hint}", describe(&error));
-            let Some(cause) = absence(&error) else { return Ok(Some(reason)) };
+            let Some(cause) = absence(&error) else { return Ok(Some(Fault::plain(FaultKind::Other, reason))) };
             let fault = Fault::plain(FaultKind::Other, format!("{place}: {cause}")).because(reason);
-            Ok(Some(reporter.report(fault.edit(|it| it.subject = place.to_string()))))
+            Ok(Some(fault.edit(|it| it.subject = place.to_string())))
         }
         Err(error) => Err(error.into()),
     }
@@ -84,11 +81,11 @@ pub(crate) async fn wait_for_closed_consumers(channel: &BrokerChannel, queue: &S
 }
 
 /// Returns why a queue cannot be consumed if it is a stream, or an error if the connection fails.
-pub(crate) async fn unfit(link: &BrokerConnection, place: &BrokerEntity) -> Result<Option<String>, OpenError> {
+pub(crate) async fn unfit(link: &BrokerConnection, place: &BrokerEntity) -> Result<Option<Fault>, OpenError> {
     let (BrokerEntity::Exchange(name) | BrokerEntity::Queue(name)) = place;
     // A name that is too long is reported as missing instead.
     let Ok(queue) = ShortString::try_new(name.as_str()) else { return Ok(None) };
-    Ok(is_stream(link, &queue).await?.then(|| stream(name).reveal().reason.clone()))
+    Ok(is_stream(link, &queue).await?.then(|| stream(name)))
 }
 
 /// Returns the fault of a source queue that is a stream.

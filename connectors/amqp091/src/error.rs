@@ -14,9 +14,6 @@ pub enum ConfigError {
     /// No address to connect to.
     #[error("uris is empty; set at least one broker URI")]
     NoUri,
-    /// A client certificate is set without its key, or a key without its certificate.
-    #[error("tls.cert_file and tls.key_file belong together: set both or none")]
-    HalfIdentity,
     /// TLS files are set, but no URI uses TLS.
     #[error("tls files are set, but no URI begins with amqps://")]
     UnusedTls,

@@ -22,7 +22,6 @@ use crate::connection::{BrokerConnection, loss};
 use crate::decode::incoming;
 use crate::deliveries::{ChannelDeliveries, window};
 use crate::error::{OpenError, closed_channel, fault_of};
-use crate::reported;
 use crate::route_failures::RouteFailures;
 use crate::subscribing::{SubscribeError, Subscriber, consumer_tag};
 
@@ -95,7 +94,7 @@ impl Inlet for AmqpInlet {
                 InletState::Failed(error) => return Err(error.clone()),
                 InletState::Opening => {
                     let fault = Fault::plain(FaultKind::Connection, "the inlet was never opened");
-                    return Err(reported::inlet(&self.reporter, fault));
+                    return Err(InletError(self.reporter.explain(fault)));
                 }
             };
             match subscription.next().await {
@@ -125,10 +124,7 @@ impl Inlet for AmqpInlet {
                     );
                     Err(self.fail(Fault::new(FaultKind::Other, cause, remedy)))
                 }
-                Err(SubscriptionEnd::Connection(reason)) => {
-                    let fault = reason.map_or_else(closed_channel, |reason| self.reporter.fault(&reason));
-                    Err(self.end(fault))
-                }
+                Err(SubscriptionEnd::Connection(fault)) => Err(self.end(fault.unwrap_or_else(closed_channel))),
             }
         }
         .boxed()
@@ -217,12 +213,12 @@ impl AmqpInlet {
         }
         self.routes.failed(&self.route);
         let error = self.end(fault);
-        self.reporter.inlet_failed(&self.route, &self.queue, &error.reason);
+        self.reporter.inlet_failed(&self.route, &self.queue, &error.0);
         error
     }
 
     fn end(&mut self, fault: Fault) -> InletError {
-        let error = reported::inlet(&self.reporter, fault);
+        let error = InletError(self.reporter.explain(fault));
         self.state = InletState::Failed(error.clone());
         error
     }
@@ -242,7 +238,7 @@ enum SubscriptionEnd {
     Unanswered(Fault),
     /// The broker cancelled the consumer.
     Cancelled,
-    Connection(Option<String>),
+    Connection(Option<Fault>),
 }
 
 struct Subscription {
@@ -253,7 +249,7 @@ struct Subscription {
     deliveries: Arc<ChannelDeliveries>,
     /// `None` once the shutdown has begun.
     consumer: Option<Box<Peekable<Consumer>>>,
-    lost: watch::Receiver<Option<String>>,
+    lost: watch::Receiver<Option<Fault>>,
     departures: Arc<ClosingInlets>,
 }
 

@@ -27,7 +27,6 @@ mod broker_channel;
 mod burst;
 mod channels;
 mod closing_inlets;
-mod config;
 mod confirm;
 mod connection;
 mod converted;
@@ -52,7 +51,6 @@ mod pool_status;
 mod probe;
 mod publisher;
 mod replicas;
-mod reported;
 mod request_limit;
 mod route_failures;
 mod runtime;
@@ -71,7 +69,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use config::{Amqp091Config, TlsFiles};
 use connector_api::{
     BrokerConfig, BrokerEntity, Connector, CredentialSource, Fault, Inlet, InletError, InletOptions, Outlet,
     OutletOptions, QueueCounts, QueueDeclaration, Status, StreamReader,
@@ -90,7 +87,7 @@ use crate::on_demand::OnDemandOutlet;
 use crate::outlet::OutletOpener;
 use crate::pool::ConnectionPool;
 use crate::replicas::ReadingPools;
-use crate::settings::{CONNECT_TIMEOUT, ConnectionPurpose, PROBE_CLOSE_LIMIT, Settings};
+use crate::settings::{ConnectionPurpose, PROBE_CLOSE_LIMIT, Settings};
 use crate::side_connections::SideConnections;
 use crate::stream::Start;
 use crate::subscribing::Subscriber;
@@ -119,18 +116,9 @@ pub struct Amqp091Connector {
 impl Amqp091Connector {
     /// Creates a connector with the name from the configuration, and validates the settings. Reads no file and does not
     /// connect.
-    pub fn for_broker(name: impl Into<String>, broker: BrokerConfig) -> Result<Self, ConfigError> {
-        Self::checked(Settings::new(name.into(), broker, CONNECT_TIMEOUT))
-    }
-
-    /// Like [`for_broker`](Self::for_broker), with all settings in one struct.
-    pub fn new(config: Amqp091Config) -> Result<Self, ConfigError> {
-        Self::checked(config.into_settings()?)
-    }
-
-    fn checked(settings: Settings) -> Result<Self, ConfigError> {
-        check_uris(&settings.broker.uris.current().uris, &settings.broker.tls)?;
-        let settings = Arc::new(settings);
+    pub fn new(name: impl Into<String>, broker: BrokerConfig) -> Result<Self, ConfigError> {
+        check_uris(&broker.uris, &broker.tls)?;
+        let settings = Arc::new(Settings::new(name.into(), broker));
         let [publishing, consuming] = [ConnectionPurpose::Publishing, ConnectionPurpose::Consuming]
             .map(|purpose| ConnectionPool::new(purpose, &settings));
         let side = Arc::new(SideConnections::new(Arc::clone(&settings)));
@@ -209,13 +197,9 @@ impl Connector for Amqp091Connector {
         self.declarations.keeps_expired(route)
     }
 
-    fn held_up(&self, route: &str) -> Option<String> {
+    fn held_up(&self, route: &str) -> Option<Fault> {
         let for_channel = self.publishing.held_up(route).or_else(|| self.consuming.held_up(route));
         for_channel.or_else(|| self.declarations.held_up(route))
-    }
-
-    fn fault(&self, reason: &str) -> Fault {
-        self.settings.reporter.fault(reason)
     }
 
     fn outlet(&self, options: OutletOptions) -> BoxFuture<'_, Box<dyn Outlet>> {
@@ -286,16 +270,15 @@ impl Connector for Amqp091Connector {
         self.reading.open(route, name, Start::Last, &self.declarations).boxed()
     }
 
-    fn unfit<'a>(&'a self, sources: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    fn unfit<'a>(&'a self, sources: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<Fault>, Fault>> {
         async move {
             let queues: Vec<_> = sources.iter().cloned().map(BrokerEntity::Queue).collect();
-            probe::each(&self.settings, &queues, limit, |link, _, queue| entity_checks::unfit(link, queue).boxed())
-                .await
+            probe::each(&self.settings, &queues, limit, |link, queue| entity_checks::unfit(link, queue).boxed()).await
         }
         .boxed()
     }
 
-    fn probe(&self, limit: Duration) -> BoxFuture<'_, Result<(), String>> {
+    fn probe(&self, limit: Duration) -> BoxFuture<'_, Result<(), Fault>> {
         async move {
             let link = probe::connect(&self.settings, limit).await?;
             link.close(PROBE_CLOSE_LIMIT).await;
@@ -304,15 +287,8 @@ impl Connector for Amqp091Connector {
         .boxed()
     }
 
-    fn missing<'a>(
-        &'a self,
-        wanted: &'a [BrokerEntity],
-        limit: Duration,
-    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
-        probe::each(&self.settings, wanted, limit, |link, settings, place| {
-            entity_checks::missing(link, &settings.reporter, place).boxed()
-        })
-        .boxed()
+    fn missing<'a>(&'a self, wanted: &'a [BrokerEntity], limit: Duration) -> BoxFuture<'a, Result<Vec<Fault>, Fault>> {
+        probe::each(&self.settings, wanted, limit, |link, entity| entity_checks::missing(link, entity).boxed()).boxed()
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {

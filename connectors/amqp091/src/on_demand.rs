@@ -12,7 +12,6 @@ use tokio::time::sleep;
 
 use crate::connection::CHANNEL_RELEASE_DELAY;
 use crate::outlet::{ChannelOutlet, OutletOpener};
-use crate::reported;
 
 /// A channel is closed after it was unused for between one and two of these.
 const IDLE: Duration = Duration::from_secs(30);
@@ -60,9 +59,8 @@ impl OnDemandOutlet {
             }
             () = sleep(OPEN_TIMEOUT) => {
                 pool.routes.failed(&self.route);
-                let reporter = &pool.settings.reporter;
-                let fault = pool.held_up(&self.route).map_or_else(no_channel, |reason| reporter.fault(&reason));
-                Err(reported::retry(reporter, fault))
+                let fault = pool.held_up(&self.route).unwrap_or_else(no_channel);
+                Err(DeliveryError::Retry(pool.settings.reporter.explain(fault)))
             }
         }
     }

@@ -20,7 +20,6 @@ use crate::encode::{Publish, Routing};
 use crate::error::{OpenError, closed_channel, fault_of};
 use crate::pool::{ConnectionPool, OwnConnection};
 use crate::publisher::{ConfirmTimeout, Publisher, write};
-use crate::reported;
 use crate::side_connections::SideConnections;
 
 /// An outlet with its own channel.
@@ -157,7 +156,7 @@ where
         }
         async move {
             if let Err(fault) = self.check_delayed_exchanges(&messages).await {
-                let error = reported::retry(&self.opener.pool.settings.reporter, fault);
+                let error = DeliveryError::Retry(self.opener.pool.settings.reporter.explain(fault));
                 return settlement(self.publish(messages, |_| Some(error.clone())));
             }
             let unreachable = self.opener.direct_replies.unreachable(&messages, &self.peer).await;

@@ -34,7 +34,7 @@ pub(crate) struct ConnectionPool {
     pub(crate) routes: Arc<RouteFailures>,
     status: Arc<PoolStatus>,
     state: Mutex<PoolState>,
-    held_up: Mutex<HashMap<String, String>>,
+    held_up: Mutex<HashMap<String, Fault>>,
 }
 
 struct PoolState {
@@ -92,7 +92,7 @@ impl ConnectionPool {
     }
 
     /// Returns the reason why a route is waiting for a channel although the first connection is up.
-    pub(crate) fn held_up(&self, route: &str) -> Option<String> {
+    pub(crate) fn held_up(&self, route: &str) -> Option<Fault> {
         self.reasons().get(route).cloned()
     }
 
@@ -221,16 +221,16 @@ impl ConnectionPool {
             "all channels of {full} connection(s) to the broker are in use, and an additional connection could not \
              be opened"
         );
-        let Status::Connecting { reason: Some(reason), .. } = next else {
+        let Status::Connecting { fault: Some(fault), .. } = next else {
             return Fault::plain(FaultKind::Connection, cause);
         };
-        self.settings.reporter.fault(reason).within(&cause)
+        fault.clone().within(&cause)
     }
 
     fn hold_up(&self, route: &str, fault: Fault) {
-        let reason = self.settings.reporter.report(fault);
-        self.log_retry(route, &reason);
-        self.reasons().insert(route.to_owned(), reason);
+        let fault = self.settings.reporter.explain(fault);
+        self.log_retry(route, &fault.reveal().reason);
+        self.reasons().insert(route.to_owned(), fault);
     }
 
     fn log_retry(&self, route: &str, reason: &str) {
@@ -250,7 +250,7 @@ impl ConnectionPool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn reasons(&self) -> MutexGuard<'_, HashMap<String, String>> {
+    fn reasons(&self) -> MutexGuard<'_, HashMap<String, Fault>> {
         self.held_up.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -16,7 +16,7 @@ pub(crate) struct PoolStatus {
 
 impl PoolStatus {
     pub(crate) fn new() -> Self {
-        let combined = watch::Sender::new(Status::Connecting { attempt: 0, reason: None });
+        let combined = watch::Sender::new(Status::Connecting { attempt: 0, fault: None });
         Self { combined, connections: Mutex::default() }
     }
 
@@ -42,8 +42,9 @@ mod tests {
     #[test]
     fn any_blocked_connection_blocks_the_pool_while_the_first_is_up() {
         let up = Status::Up { peer: "broker".to_owned() };
-        let blocked = Status::Blocked { peer: "broker".to_owned(), reason: "low on memory".to_owned() };
-        let down = Status::Connecting { attempt: 1, reason: None };
+        let blocked =
+            Status::Blocked { peer: "broker".to_owned(), fault: connector_api::Fault::unclassified("low on memory") };
+        let down = Status::Connecting { attempt: 1, fault: None };
         let pool = PoolStatus::new();
         let mut combined = pool.combined.subscribe();
         for (number, status, expected) in [

@@ -14,17 +14,17 @@ use crate::settings::{ConnectionPurpose, PROBE_CLOSE_LIMIT, Settings};
 const MAX_FAILURES: usize = 8;
 
 /// What is wrong with one exchange or queue, if anything.
-type Finding<'a> = BoxFuture<'a, Result<Option<String>, OpenError>>;
+type Finding<'a> = BoxFuture<'a, Result<Option<Fault>, OpenError>>;
 
 /// Connects to the first URI that accepts the login.
-pub(crate) async fn connect(settings: &Settings, limit: Duration) -> Result<BrokerConnection, String> {
+pub(crate) async fn connect(settings: &Settings, limit: Duration) -> Result<BrokerConnection, Fault> {
     let credentials = settings.broker.uris.current();
     let open = |uri| BrokerConnection::open(uri, settings, ConnectionPurpose::Probing, limit);
     let attempts = credentials.uris.iter().map(open).collect();
     let mut reasons = Vec::new();
-    let report = |_, error: ConnectError| reasons.push(settings.reporter.report(error.into()));
+    let report = |_, error: ConnectError| reasons.push(settings.reporter.explain(error.into()).reveal().reason.clone());
     let connected = reconnect::first_to_connect(attempts, report).await;
-    connected.map(|(_, link)| link).ok_or_else(|| reasons.join("; "))
+    connected.map(|(_, link)| link).ok_or_else(|| Fault::plain(FaultKind::Connection, reasons.join("; ")))
 }
 
 /// Makes one query for each exchange or queue, and returns their findings. One that gets no answer, or makes the broker
@@ -33,13 +33,13 @@ pub(crate) async fn each(
     settings: &Settings,
     places: &[BrokerEntity],
     limit: Duration,
-    query: impl for<'a> Fn(&'a BrokerConnection, &'a Settings, &'a BrokerEntity) -> Finding<'a>,
-) -> Result<Vec<String>, String> {
+    query: impl for<'a> Fn(&'a BrokerConnection, &'a BrokerEntity) -> Finding<'a>,
+) -> Result<Vec<Fault>, Fault> {
     let limit = limit / 2;
     let mut link = connect(settings, limit).await?;
     let (mut findings, mut failures) = (Vec::new(), 0);
     for (index, place) in places.iter().enumerate() {
-        let reason = match timeout(limit, query(&link, settings, place)).await {
+        let reason = match timeout(limit, query(&link, place)).await {
             Ok(Ok(finding)) => {
                 findings.extend(finding);
                 continue;
@@ -48,11 +48,13 @@ pub(crate) async fn each(
             Err(_) => format!("no answer within {} s", limit.as_secs_f32()),
         };
         let fault = Fault::plain(FaultKind::Connection, format!("{}: cannot check {place}: {reason}", link.peer));
-        findings.push(settings.reporter.report(fault));
+        findings.push(fault);
         failures += 1;
         let left = places.len() - index - 1;
         if left == 0 || failures == MAX_FAILURES {
-            findings.extend((left > 0).then(|| format!("{left} more exchanges and queues were not checked")));
+            let rest =
+                Fault::plain(FaultKind::Connection, format!("{left} more exchanges and queues were not checked"));
+            findings.extend((left > 0).then_some(rest));
             break;
         }
         link.close(PROBE_CLOSE_LIMIT).await;

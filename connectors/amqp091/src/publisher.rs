@@ -19,7 +19,6 @@ use crate::connection::loss;
 use crate::encode::{Publish, Routing};
 use crate::error::{closed_channel, fault_of, is_about_message, is_failed_request, is_follow_on_error};
 use crate::in_flight::InFlight;
-use crate::reported;
 use crate::route_failures::RouteFailures;
 
 /// The handle through which one published message is settled.
@@ -86,7 +85,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
         route: String,
         routes: Arc<RouteFailures>,
         reporter: Arc<Reporter>,
-        lost: watch::Receiver<Option<String>>,
+        lost: watch::Receiver<Option<Fault>>,
     ) -> Self {
         let cautious = routes.cautious(&route);
         Self(Mutex::new(PublisherState {
@@ -131,7 +130,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
 
     /// Settles messages until the outlet is dropped and everything is settled. On a lost connection or a confirm
     /// timeout, fails the remaining messages with that reason.
-    pub(crate) async fn run(self: Arc<Self>, mut lost: watch::Receiver<Option<String>>, confirm_wait: ConfirmTimeout) {
+    pub(crate) async fn run(self: Arc<Self>, mut lost: watch::Receiver<Option<Fault>>, confirm_wait: ConfirmTimeout) {
         let mut moved = 0;
         let limit = confirm_wait.limit;
         let no_confirm = self.no_confirm(confirm_wait);
@@ -143,7 +142,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
             if moved == 0 {
                 tokio::select! {
                     biased;
-                    reason = loss(&mut lost) => return self.work().give_up(&reason),
+                    fault = loss(&mut lost) => return self.work().give_up(fault),
                     () = poll_fn(|context| self.work().flight.poll_moved(context)) => {}
                     () = &mut no_confirm => return self.work().abandon_after_timeout(limit),
                 }
@@ -276,22 +275,20 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
         );
         let ConfirmHandler { route, routes, reporter, close_reason, .. } = &self.handler;
         let remedy = "check the state of the route's queues, and the broker's disk";
-        let reason =
-            reporter.report(Fault::new(FaultKind::Other, "the broker confirms nothing", remedy).because(reason));
+        let fault = Fault::new(FaultKind::Other, "the broker confirms nothing", remedy).because(reason);
         if close_reason.is_none() {
             routes.failed(route);
             // RabbitMQ stops reading from a connection whose messages pile up before a stalled queue.
             routes.isolate(route);
-            reporter.outlet_failed(route, &reason);
+            reporter.outlet_failed(route, &fault);
         }
-        self.give_up(&reason);
+        self.give_up(fault);
     }
 
-    fn give_up(&mut self, reason: &str) {
+    fn give_up(&mut self, fault: Fault) {
         // The broker may have closed the channel over a message before it closed the connection; prefer that reason.
         self.round();
-        let reporter = &self.handler.reporter;
-        self.handler.close_reason.get_or_insert_with(|| reported::retry(reporter, reporter.fault(reason)));
+        self.handler.close_reason.get_or_insert(DeliveryError::Retry(fault));
         // Process the confirms that have already arrived.
         self.round();
         self.round();
@@ -315,7 +312,7 @@ struct ConfirmHandler {
     /// The reason why the channel is unusable; `None` while it is open.
     close_reason: Option<DeliveryError>,
     /// The reason why the connection ended. A publish can fail before [`Publisher::run`] has seen it.
-    lost: watch::Receiver<Option<String>>,
+    lost: watch::Receiver<Option<Fault>>,
     /// Messages that failed on a closed channel before the close reason was known.
     unexplained: Vec<PendingPublish>,
 }
@@ -340,7 +337,7 @@ impl ConfirmHandler {
             Ok(None) => {
                 let remedy = "use a broker that supports publisher confirms";
                 let fault = Fault::new(FaultKind::Other, "the channel is not in confirm mode", remedy);
-                return ticket.settle(Err(reported::retry(&self.reporter, fault)));
+                return ticket.settle(Err(DeliveryError::Retry(fault)));
             }
             Err(error) => return self.fail(ticket, &error, in_flight),
         };
@@ -376,7 +373,7 @@ impl ConfirmHandler {
                     Fault::new(FaultKind::Other, cause, format!("{remedy}, or correct to.routing_key"))
                         .because(format!("{reply}, {address}"))
                 });
-                Err(reported::unroutable(&self.reporter, fault))
+                Err(DeliveryError::Unroutable(fault))
             }
             PublishOutcome::Nacked => {
                 let fault = ticket.address.fault(|address, queue| {
@@ -389,7 +386,7 @@ impl ConfirmHandler {
                     Fault::new(FaultKind::Other, "a queue in the broker is full or has no leader", remedy)
                         .because(format!("negative confirm: the broker did not accept the message, {address}"))
                 });
-                Err(reported::retry(&self.reporter, fault))
+                Err(DeliveryError::Retry(fault))
             }
         };
         ticket.settle(outcome);
@@ -399,17 +396,16 @@ impl ConfirmHandler {
     /// and counted once. A message identified as the cause is refused instead of retried.
     fn fail(&mut self, ticket: PendingPublish, error: &lapin::Error, in_flight: usize) {
         if self.close_reason.is_none() && !is_follow_on_error(error) {
-            let retry = reported::retry(&self.reporter, fault_of(error));
-            let reason = retry.to_string();
+            let fault = self.reporter.explain(fault_of(error));
             if error.is_amqp_soft_error() {
                 self.routes.failed(&self.route);
-                self.reporter.outlet_failed(&self.route, &reason);
+                self.reporter.outlet_failed(&self.route, &fault);
             }
-            self.close_reason = Some(retry);
+            self.close_reason = Some(DeliveryError::Retry(fault.clone()));
             if is_about_message(error)
                 && self.routes.is_poison_message(&self.route, in_flight, ticket.settler.message_id())
             {
-                return ticket.settle(Err(DeliveryError::Refused { reason }));
+                return ticket.settle(Err(DeliveryError::Refused(fault.reveal().reason.clone())));
             }
         }
         match &self.close_reason {
@@ -422,8 +418,7 @@ impl ConfirmHandler {
         for ticket in std::mem::take(&mut self.unexplained).into_iter().chain(others) {
             let error = self.close_reason.clone().unwrap_or_else(|| {
                 let lost = self.lost.borrow().clone();
-                let fault = lost.map_or_else(closed_channel, |reason| self.reporter.fault(&reason));
-                reported::retry(&self.reporter, fault)
+                DeliveryError::Retry(lost.unwrap_or_else(|| self.reporter.explain(closed_channel())))
             });
             self.abandon(ticket, error);
         }
@@ -471,7 +466,7 @@ mod tests {
         let burst = Burst::new(["1"].into_iter());
         handler.explain(burst.settlers().map(|settler| PendingPublish { settler, address: Arc::clone(&address) }));
         let error = burst.settlements().remove(0).await.unwrap_err();
-        let fault = handler.reporter.fault(&error.to_string());
+        let fault = error.fault();
         assert!(fault.reveal().remedy.as_ref().unwrap().contains("see the broker's log"));
     }
 }

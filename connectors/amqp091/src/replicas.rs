@@ -13,7 +13,6 @@ use crate::connection::BrokerConnection;
 use crate::declarations::{Declarations, Usage};
 use crate::error::{OpenError, is_failed_request, lacks_replica};
 use crate::pool::ConnectionPool;
-use crate::reported;
 use crate::route_failures::RouteFailures;
 use crate::settings::{ConnectionPurpose, Settings};
 use crate::side_connections::SideConnections;
@@ -58,7 +57,7 @@ impl ReadingPools {
                 Ok((link.peer.clone(), self.open_on(link, &pool.routes, route, name, start).await?))
             };
             match pool.open(route, open).await {
-                (peer, Err(error)) if lacks_replica(&error.reason) => refusing.push(peer),
+                (peer, Err(error)) if lacks_replica(&error.to_string()) => refusing.push(peer),
                 (_, opened) => {
                     self.state().by_stream.insert(name.to_owned(), index);
                     for peer in refusing {
@@ -78,7 +77,7 @@ impl ReadingPools {
         }
         let cause = "no node that the connector reaches has a running replica of the stream";
         let fault = Fault::new(FaultKind::Other, cause, format!("{remedy}, or add a node that has one to uris"));
-        Err(reported::inlet(&self.settings.reporter, fault))
+        Err(InletError(fault))
     }
 
     /// An isolated route first reads on a side connection.
@@ -103,7 +102,7 @@ impl ReadingPools {
         }
         let opened = stream::open(link, reporter, route, name, start).await;
         let has_closed_connection = match &opened {
-            Ok(Err(refusal)) => lacks_replica(&refusal.reason),
+            Ok(Err(refusal)) => lacks_replica(&refusal.to_string()),
             Err(OpenError::Other(reason)) => is_failed_request(reason),
             _ => false,
         };

@@ -21,7 +21,6 @@ use crate::broker_channel::BrokerChannel;
 use crate::connection::{BrokerConnection, loss};
 use crate::decode::incoming;
 use crate::error::{CONNECTION_LOST, OpenError, absence, closed_channel, describe, fault_of, lacks_replica};
-use crate::reported;
 use crate::subscribing::consumer_tag;
 
 /// A stream removes nothing on an acknowledgment. It only sends more entries.
@@ -57,7 +56,7 @@ pub(crate) async fn open(
     let Ok(name) = ShortString::try_new(name) else {
         let fault =
             Fault::new(FaultKind::Other, "the name is longer than the 255 bytes that AMQP allows", "shorten it");
-        return Ok(Err(reported::inlet(reporter, fault)));
+        return Ok(Err(InletError(fault)));
     };
     let stream = Stream { link, reporter: Arc::clone(reporter), name, tag: consumer_tag(route) };
     let subscribed = stream.subscribe(start, None).await?;
@@ -100,7 +99,7 @@ struct Reader {
 
 impl Stream {
     fn error(&self, fault: Fault) -> InletError {
-        reported::inlet(&self.reporter, fault)
+        InletError(self.reporter.explain(fault))
     }
 
     /// Closes `former` first, because the broker may limit channels. It runs in a task, because lapin's `basic_consume`
@@ -198,7 +197,7 @@ impl StreamReader for Reader {
                 let subscription = self.subscription.as_mut().ok_or_else(|| self.stream.error(closed_channel()))?;
                 let delivery = tokio::select! {
                     biased;
-                    reason = loss(&mut lost) => return Err(self.stream.error(self.stream.reporter.fault(&reason))),
+                    fault = loss(&mut lost) => return Err(InletError(fault)),
                     delivery = subscription.next() => delivery.map_err(|fault| self.stream.error(fault))?,
                 };
                 let Some(entry) = delivery.map(incoming) else {

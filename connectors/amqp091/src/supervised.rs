@@ -40,7 +40,7 @@ impl SupervisedConnection {
         pool: &Arc<PoolStatus>,
     ) -> Self {
         let board = SharedStatus {
-            status: watch::Sender::new(Status::Connecting { attempt: 0, reason: None }),
+            status: watch::Sender::new(Status::Connecting { attempt: 0, fault: None }),
             link: watch::Sender::new(None),
             limit: Mutex::new(None),
             number,

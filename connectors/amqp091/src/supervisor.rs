@@ -14,7 +14,7 @@ use crate::channels::{ChannelLimit, ChannelLimiter};
 use crate::connection::BrokerConnection;
 use crate::error::fault_of;
 use crate::pool_status::PoolStatus;
-use crate::settings::{ConnectionPurpose, Settings};
+use crate::settings::{CONNECT_TIMEOUT, ConnectionPurpose, Settings};
 use crate::{backlog, token_renewal};
 
 /// Timeout for closing a connection gracefully.
@@ -83,12 +83,12 @@ impl Supervisor {
             self.board.link.send_replace(None);
             match end {
                 ConnectionEnd::Lost(fault) => {
-                    let why = reporter.report(fault.clone());
-                    let limit = ChannelLimit::of(&why, link.channels.peak());
+                    let why = reporter.explain(fault.clone());
+                    let limit = ChannelLimit::of(&why.reveal().reason, link.channels.peak());
                     let is_news = is_news || limit.as_ref().is_none_or(|limit| limit.most > 0);
                     *self.board.limit() = limit;
                     let lost = fault.edit(|it| it.reason = format!("connection to {} lost: {}", link.peer, it.reason));
-                    link.give_up(&reporter.report(lost));
+                    link.give_up(reporter.explain(lost));
                     if is_news {
                         reporter.down(purpose, &link.peer, &why);
                     }
@@ -96,7 +96,7 @@ impl Supervisor {
                 }
                 ConnectionEnd::Stop => {
                     link.close(CLOSE_LIMIT).await;
-                    link.give_up("the connector is closed");
+                    link.give_up(Fault::plain(FaultKind::Connection, "the connector is closed"));
                     break;
                 }
             }
@@ -106,13 +106,13 @@ impl Supervisor {
     }
 
     /// Tries the URIs in turn until one connects. Returns `None` if the supervisor is stopped first.
-    async fn connect(&self, reason: Option<String>, failures: &mut u32) -> Option<BrokerConnection> {
-        self.board.set_status(Status::Connecting { attempt: 0, reason });
+    async fn connect(&self, fault: Option<Fault>, failures: &mut u32) -> Option<BrokerConnection> {
+        self.board.set_status(Status::Connecting { attempt: 0, fault });
         let settings = self.settings.as_ref();
         let open = |uri, credentials: Arc<Credentials>| async move {
             let index = credentials.uris.iter().position(|listed| *listed == uri).unwrap_or(0);
             let uri = credentials.uris.iter().cycle().nth(settings.first_uri + index).unwrap_or(&uri);
-            BrokerConnection::open(uri, settings, self.purpose, settings.connect_timeout).await.map_err(Fault::from)
+            BrokerConnection::open(uri, settings, self.purpose, CONNECT_TIMEOUT).await.map_err(Fault::from)
         };
         tokio::select! {
             link = settings.reporter.connect(self.purpose.word(), failures, open, |status| self.board.set_status(status)) => Some(link),
@@ -182,11 +182,9 @@ impl Supervisor {
 
     fn show_blocked(&self, link: &BrokerConnection, why: &str) {
         link.blocked.send_replace(true);
-        let reporter = &self.settings.reporter;
-        let reason =
-            reporter.report(Fault::new(FaultKind::Other, why, "free memory or disk on the broker").because(why));
-        reporter.blocked(self.purpose.word(), &link.peer, &reason);
-        self.board.set_status(Status::Blocked { peer: link.peer.clone(), reason });
+        let fault = Fault::new(FaultKind::Other, why, "free memory or disk on the broker").because(why);
+        self.settings.reporter.blocked(self.purpose.word(), &link.peer, &fault);
+        self.board.set_status(Status::Blocked { peer: link.peer.clone(), fault });
     }
 
     fn show_unblocked(&self, link: &BrokerConnection) {

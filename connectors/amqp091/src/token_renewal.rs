@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::connection::BrokerConnection;
 use crate::error::describe;
-use crate::settings::Settings;
+use crate::settings::{CONNECT_TIMEOUT, Settings};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
@@ -37,7 +37,7 @@ pub(crate) async fn keep_current(link: &BrokerConnection, settings: &Settings) -
             continue;
         }
         let update = link.connection.update_secret(next.expose().into(), "the token was renewed".into());
-        match timeout(settings.connect_timeout, update).await {
+        match timeout(CONNECT_TIMEOUT, update).await {
             Ok(Ok(())) => in_use = next.clone(),
             Ok(Err(error)) => {
                 return Fault::plain(

@@ -20,11 +20,12 @@ const LAPIN_THREAD: &str = "lapin-io-loop";
 async fn attempts_at_a_silent_peer_leave_no_threads_behind() {
     let peer = TcpListener::bind("127.0.0.1:0").unwrap();
     let uri = format!("amqp://guest:guest@{}/%2f?connection_timeout=100", peer.local_addr().unwrap());
-    let connector = Amqp091Connector::for_broker("silent", BrokerConfig::new(vec![uri.parse().unwrap()])).unwrap();
+    let connector = Amqp091Connector::new("silent", BrokerConfig::new(vec![uri.parse().unwrap()])).unwrap();
     let mut status = connector.status();
     // On a busy machine an attempt may time out before the handshake.
     let many = |status: &Status| {
-        let Status::Connecting { attempt: 5.., reason: Some(reason) } = status else { return false };
+        let Status::Connecting { attempt: 5.., fault: Some(fault) } = status else { return false };
+        let reason = fault.reveal().reason.clone();
         reason.contains("no answer to the AMQP handshake within 0.1 s")
     };
     let seen = timeout(TIMEOUT, status.wait_for(many)).await.is_ok();

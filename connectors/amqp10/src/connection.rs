@@ -20,7 +20,7 @@ use crate::link::{has_node, unique};
 use crate::message_form::MessageForm;
 use crate::session::{Session, unless_ended};
 use crate::token::RenewedToken;
-use crate::{Options, Settings, sasl, tls};
+use crate::{Settings, sasl, tls};
 
 pub(crate) const LINK_REFUSED: &str = "the broker refused the link";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,20 +45,15 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Connects, logs in and begins the session. `purpose` becomes part of the connection name that the broker shows.
-    pub(crate) async fn open(
-        uri: &BrokerUri,
-        settings: &Settings,
-        options: &Options,
-        purpose: &str,
-    ) -> Result<Self, BrokerError> {
-        let token = match &options.tokens {
+    pub(crate) async fn open(uri: &BrokerUri, settings: &Settings, purpose: &str) -> Result<Self, BrokerError> {
+        let token = match &settings.tokens {
             Some(source) => Some(RenewedToken::fetch(source, settings).await?),
             None => None,
         };
         let limit = uri.connection_timeout().unwrap_or(CONNECT_TIMEOUT);
-        let opened = match resolve(uri, options).await {
+        let opened = match resolve(uri, settings).await {
             Ok(addresses) => {
-                let handshake = Box::pin(Self::handshake(uri, &addresses, settings, options, token, purpose));
+                let handshake = Box::pin(Self::handshake(uri, &addresses, settings, token, purpose));
                 timeout(limit, handshake).await.unwrap_or_else(|_| Err(silence(limit, uri.management_port_remedy())))
             }
             Err(fault) => Err(fault.into()),
@@ -71,16 +66,15 @@ impl Connection {
         uri: &BrokerUri,
         addresses: &[SocketAddr],
         settings: &Settings,
-        options: &Options,
         token: Option<RenewedToken>,
         purpose: &str,
     ) -> Result<Self, BrokerError> {
         let (mut wire, open, dialect) =
-            match exchange_opens(uri, addresses, settings, options, options.dialect, purpose).await? {
+            match exchange_opens(uri, addresses, settings, settings.dialect, purpose).await? {
                 // Other brokers show the container id to people, so it is restricted only when necessary.
-                (wire, _, dialect) if dialect.restricts_container_id && options.dialect.is_none() => {
+                (wire, _, dialect) if dialect.restricts_container_id && settings.dialect.is_none() => {
                     drop(wire);
-                    exchange_opens(uri, addresses, settings, options, Some(dialect.kind), purpose).await?
+                    exchange_opens(uri, addresses, settings, Some(dialect.kind), purpose).await?
                 }
                 opened => opened,
             };
@@ -92,7 +86,7 @@ impl Connection {
             Some(token) => Some(Box::new(Cbs::new(token, uri.host(), session.reserve_handles()?))),
             None => None,
         };
-        let Options { jms_property_names, jms_text_messages, .. } = *options;
+        let Settings { jms_property_names, jms_text_messages, .. } = *settings;
         Ok(Self {
             session,
             dialect,
@@ -220,7 +214,6 @@ async fn exchange_opens(
     uri: &BrokerUri,
     addresses: &[SocketAddr],
     settings: &Settings,
-    options: &Options,
     kind: Option<BrokerKind>,
     purpose: &str,
 ) -> Result<(FrameStream, Open, &'static Dialect), BrokerError> {
@@ -231,7 +224,7 @@ async fn exchange_opens(
     } else {
         Box::new(socket)
     };
-    let mechanisms = sasl::log_in(&mut stream, uri, settings, options.tokens.is_some()).await?;
+    let mechanisms = sasl::log_in(&mut stream, uri, settings, settings.tokens.is_some()).await?;
     let heartbeat = uri.heartbeat().unwrap_or(settings.broker.heartbeat);
     let mut wire = FrameStream::new(stream, heartbeat);
     let name = format!("{} ({purpose})", settings.broker.connection_name);
@@ -250,8 +243,8 @@ async fn exchange_opens(
     Ok((wire, open, dialect))
 }
 
-async fn resolve(uri: &BrokerUri, options: &Options) -> Result<Vec<SocketAddr>, Fault> {
-    if let Some(address) = options.connect_to {
+async fn resolve(uri: &BrokerUri, settings: &Settings) -> Result<Vec<SocketAddr>, Fault> {
+    if let Some(address) = settings.connect_to {
         return Ok(vec![address]);
     }
     let found = timeout(RESOLVE_TIMEOUT, lookup_host((uri.host(), uri.port()))).await;

@@ -11,10 +11,10 @@ use tokio::time::{Duration, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::Settings;
 use crate::address::AddressLimit;
 use crate::connection::Connection;
 use crate::error::{BrokerError, FORCED};
-use crate::{Options, Settings};
 
 const REMOVED: &str = "the broker was removed from the configured URIs";
 /// A connection that the broker closes sooner than this was not closed for being idle.
@@ -23,7 +23,6 @@ const LEAST_IDLE: Duration = Duration::from_secs(1);
 pub(crate) struct Direction {
     /// The settings with the initial URIs and password; `credentials` has the current ones.
     pub(crate) settings: Arc<Settings>,
-    pub(crate) options: Options,
     credentials: Arc<SharedCredentials>,
     pub(crate) reporter: Arc<Reporter>,
     /// Cancelled when the connector is closed or dropped.
@@ -54,16 +53,14 @@ impl Direction {
     pub(crate) fn new(
         purpose: &'static str,
         settings: &Arc<Settings>,
-        options: &Options,
         credentials: &Arc<SharedCredentials>,
         reporter: &Arc<Reporter>,
         stop: &CancellationToken,
         tasks: &TaskTracker,
     ) -> Arc<Self> {
-        let status = watch::Sender::new(Status::Connecting { attempt: 0, reason: None });
+        let status = watch::Sender::new(Status::Connecting { attempt: 0, fault: None });
         Arc::new(Self {
             settings: Arc::clone(settings),
-            options: options.clone(),
             credentials: Arc::clone(credentials),
             reporter: Arc::clone(reporter),
             stop: stop.clone(),
@@ -115,7 +112,7 @@ impl Direction {
     }
 
     async fn open(&self, uri: &BrokerUri, credentials: &Credentials, purpose: &str) -> Result<Connection, BrokerError> {
-        Connection::open(uri, &self.settings.with_credentials(credentials), &self.options, purpose).await
+        Connection::open(uri, &self.settings.with_credentials(credentials), purpose).await
     }
 
     pub(crate) async fn pause(&self, route: &str) {
@@ -149,10 +146,10 @@ impl Direction {
         self.state().address_limits.get(route).cloned()
     }
 
-    pub(crate) fn held_up(&self, route: &str) -> Option<String> {
+    pub(crate) fn held_up(&self, route: &str) -> Option<Fault> {
         let state = self.state();
         let hold = state.outlets.values().filter(|(name, _)| name == route).find_map(|(_, hold)| hold.clone())?;
-        Some(self.reporter.report(hold))
+        Some(self.reporter.explain(hold))
     }
 
     /// Records whether the calling task's outlet is blocked.
@@ -173,9 +170,9 @@ impl Direction {
         self.status.send_if_modified(|status| {
             *status = match (&*status, hold) {
                 (Status::Up { peer }, Some(hold)) => {
-                    let reason = self.reporter.report(hold.clone());
-                    self.reporter.blocked(self.purpose, peer, &reason);
-                    Status::Blocked { peer: peer.clone(), reason }
+                    let fault = self.reporter.explain(hold.clone());
+                    self.reporter.blocked(self.purpose, peer, &fault);
+                    Status::Blocked { peer: peer.clone(), fault }
                 }
                 (Status::Blocked { peer, .. }, None) => {
                     self.reporter.unblocked(self.purpose, peer);
@@ -238,9 +235,9 @@ impl Direction {
             drop(watching);
             *slot = None;
             // This connection carries no messages.
-            let reason = self.reporter.report(error.fault.without_content());
-            self.reporter.down(purpose, &peer, &reason);
-            self.show(Status::Connecting { attempt: 0, reason: Some(reason) });
+            let fault = self.reporter.explain(error.fault.without_content());
+            self.reporter.down(purpose, &peer, &fault);
+            self.show(Status::Connecting { attempt: 0, fault: Some(fault) });
         }
     }
 

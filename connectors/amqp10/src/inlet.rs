@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::{Delivery, Disposition, IncomingMessage, Inlet, InletError, InletOptions, Receipt, reconnect};
+use connector_api::{
+    Delivery, Disposition, Fault, FaultKind, IncomingMessage, Inlet, InletError, InletOptions, Receipt, reconnect,
+};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
@@ -20,7 +22,7 @@ use crate::dialect::Dialect;
 use crate::direction::Direction;
 use crate::error::BrokerError;
 use crate::receiver::{MAX_MESSAGE, RawDelivery, Receiver};
-use crate::{decode, inbox, node_checks, reported};
+use crate::{decode, inbox, node_checks};
 
 type CommandSender = mpsc::UnboundedSender<InletCommand>;
 /// A completion signal, given by dropping the sender.
@@ -111,8 +113,7 @@ impl Inlet for InletHandle {
                 tell(&self.commands, InletCommand::Want(number));
             }
             let message = self.messages.recv().await.filter(|_| self.failure.get().is_none());
-            let (message, size) =
-                message.ok_or_else(|| self.failure.get().cloned().unwrap_or_else(reported::closed_inlet))?;
+            let (message, size) = message.ok_or_else(|| self.failure.get().cloned().unwrap_or_else(closed))?;
             self.shared.buffered.fetch_sub(size, Ordering::Relaxed);
             self.saw_dead_letter |= message.headers.get("x-first-death-reason").is_some();
             self.handed += 1;
@@ -196,15 +197,15 @@ impl InletTask {
             let InletOptions { route, address: queue, .. } = &self.options;
             let reporter = &self.direction.reporter;
             let fault = fault.fault.within(&format!("{queue:?}"));
-            let reason = &failure.get_or_init(|| reported::inlet(reporter, fault)).reason;
-            if self.direction.failed(route, reason) {
-                reporter.inlet_failed(route, queue, reason);
+            let InletError(fault) = failure.get_or_init(|| InletError(reporter.explain(fault)));
+            if self.direction.failed(route, &fault.reveal().reason) {
+                reporter.inlet_failed(route, queue, fault);
             }
             receiver.take_if(|receiver| !receiver.holds_locks());
         } else {
             receiver.take_if(|receiver| self.handle_pending_commands(receiver).is_err());
         }
-        failure.get_or_init(reported::closed_inlet);
+        failure.get_or_init(closed);
         // Wakes the inlet, which need not wait for the broker's answer.
         self.outbox = mpsc::unbounded_channel().0;
         if let Some(mut receiver) = receiver {
@@ -360,4 +361,8 @@ impl InletTask {
         }
         Ok(())
     }
+}
+
+fn closed() -> InletError {
+    InletError(Fault::plain(FaultKind::Connection, crate::CLOSED))
 }

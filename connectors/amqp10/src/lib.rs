@@ -25,7 +25,6 @@ mod node_checks;
 mod outcome;
 mod outlet;
 mod receiver;
-mod reported;
 mod request;
 mod sasl;
 mod sender;
@@ -57,16 +56,16 @@ use crate::direction::Direction;
 use crate::inlet::InletTasks;
 use crate::node_checks::NodeCheck;
 use crate::outlet::OutletHandle;
-pub use crate::settings::{ConfigError, Login, Options, Settings};
+pub use crate::settings::{ConfigError, Login, Settings};
 pub use crate::token::{AccessToken, TokenSource};
 
+const CLOSED: &str = "the connector is closed";
 const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// The connector for one configured AMQP 1.0 broker. Methods that start a connection must be called inside a tokio
 /// runtime.
 pub struct Amqp10Connector {
     settings: Arc<Settings>,
-    options: Options,
     credentials: Arc<SharedCredentials>,
     reporter: Arc<Reporter>,
     publishing: Arc<Direction>,
@@ -79,27 +78,20 @@ pub struct Amqp10Connector {
 impl Amqp10Connector {
     /// Creates a connector and validates the settings. Reads no file and does not connect.
     pub fn new(settings: Settings) -> Result<Self, ConfigError> {
-        Self::with_options(settings, Options::default())
-    }
-
-    /// Like [`new`](Self::new), with options.
-    pub fn with_options(settings: Settings, options: Options) -> Result<Self, ConfigError> {
         settings.check()?;
         let settings = Arc::new(settings);
         let credentials = Arc::new(SharedCredentials::new(settings.to_credentials()));
         let reporter = Arc::new(Reporter::new(&settings.name, Arc::clone(&credentials), settings.clock));
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
         let [publishing, consuming] = ["publishing", "consuming"]
-            .map(|purpose| Direction::new(purpose, &settings, &options, &credentials, &reporter, &stop, &tasks));
+            .map(|purpose| Direction::new(purpose, &settings, &credentials, &reporter, &stop, &tasks));
         let (inlets, stop) = (InletTasks::default(), stop.drop_guard());
-        Ok(Self { settings, options, credentials, reporter, publishing, consuming, inlets, stop, tasks })
+        Ok(Self { settings, credentials, reporter, publishing, consuming, inlets, stop, tasks })
     }
 
-    async fn ask(&self, questions: Vec<NodeCheck<'_>>, limit: Duration) -> Result<Vec<String>, String> {
+    async fn ask(&self, questions: Vec<NodeCheck<'_>>, limit: Duration) -> Result<Vec<Fault>, Fault> {
         let settings = self.settings.with_credentials(&self.credentials.current());
-        node_checks::ask(&settings, &self.options, &self.reporter, questions, limit)
-            .await
-            .map_err(|error| error.to_string())
+        node_checks::ask(&settings, &self.reporter, questions, limit).await
     }
 
     /// Waits for the route's backoff to end and for the broker to be connected.
@@ -149,12 +141,8 @@ impl Connector for Amqp10Connector {
         self.publishing.set_address_limit(route, Some(address::AddressLimit::Queue));
     }
 
-    fn held_up(&self, route: &str) -> Option<String> {
+    fn held_up(&self, route: &str) -> Option<Fault> {
         self.publishing.held_up(route)
-    }
-
-    fn fault(&self, reason: &str) -> Fault {
-        self.reporter.fault(reason)
     }
 
     fn outlet(&self, options: OutletOptions) -> BoxFuture<'_, Box<dyn Outlet>> {
@@ -179,15 +167,11 @@ impl Connector for Amqp10Connector {
         Self::turn(&self.consuming, self.inlet_status(), route).map(|()| None).boxed()
     }
 
-    fn probe(&self, limit: Duration) -> BoxFuture<'_, Result<(), String>> {
+    fn probe(&self, limit: Duration) -> BoxFuture<'_, Result<(), Fault>> {
         self.ask(Vec::new(), limit).map(|answer| answer.map(drop)).boxed()
     }
 
-    fn missing<'a>(
-        &'a self,
-        wanted: &'a [BrokerEntity],
-        limit: Duration,
-    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    fn missing<'a>(&'a self, wanted: &'a [BrokerEntity], limit: Duration) -> BoxFuture<'a, Result<Vec<Fault>, Fault>> {
         let questions = wanted.iter().filter_map(|place| match place {
             BrokerEntity::Exchange(name) if name.is_empty() => None,
             BrokerEntity::Exchange(name) => Some(NodeCheck::Exchange(name)),
@@ -196,16 +180,18 @@ impl Connector for Amqp10Connector {
         self.ask(questions.collect(), limit).boxed()
     }
 
-    fn unfit<'a>(&'a self, sources: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    fn unfit<'a>(&'a self, sources: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<Fault>, Fault>> {
         self.ask(sources.iter().map(|name| NodeCheck::Kind(name)).collect(), limit).boxed()
     }
 
-    fn unwritable<'a>(&'a self, targets: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    fn unwritable<'a>(&'a self, targets: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<Fault>, Fault>> {
         self.ask(targets.iter().map(|name| NodeCheck::Target(name)).collect(), limit).boxed()
     }
 
-    fn why_unchecked(&self, limit: Duration) -> BoxFuture<'_, Result<Option<String>, String>> {
-        self.ask(vec![NodeCheck::Lookup], limit).map(|answer| answer.map(|mut reasons| reasons.pop())).boxed()
+    fn why_unchecked(&self, limit: Duration) -> BoxFuture<'_, Result<Option<String>, Fault>> {
+        self.ask(vec![NodeCheck::Lookup], limit)
+            .map(|answer| answer.map(|mut faults| Some(faults.pop()?.reveal().reason.clone())))
+            .boxed()
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {

@@ -4,7 +4,7 @@ mod streams;
 
 use std::time::Duration;
 
-use connector_api::{Address, BrokerUri, FaultKind, Reporter};
+use connector_api::{Address, BrokerUri, Fault, FaultKind, Reporter};
 use tokio::time::timeout;
 
 pub(crate) use self::streams::refuse_stream;
@@ -14,7 +14,7 @@ use crate::connection::{Connection, within};
 use crate::dialect::{Addresses, Lookup};
 use crate::error::BrokerError;
 use crate::receiver::requires_sessions;
-use crate::{Options, Settings, link, target};
+use crate::{Settings, link, target};
 
 const PURPOSE: &str = "probing";
 
@@ -29,52 +29,46 @@ pub(crate) enum NodeCheck<'a> {
     Lookup,
 }
 
-/// Runs the checks and returns a description of each that fails. Each has its own connection and time limit, since a
+/// Runs the checks and returns a fault for each that fails. Each has its own connection and time limit, since a
 /// queue may end the session or not answer. Fails only if no broker can be reached.
 pub(crate) async fn ask(
     settings: &Settings,
-    options: &Options,
     reporter: &Reporter,
     questions: Vec<NodeCheck<'_>>,
     limit: Duration,
-) -> Result<Vec<String>, BrokerError> {
-    let (mut uris, mut sentences) = (settings.broker.uris.clone(), Vec::new());
+) -> Result<Vec<Fault>, Fault> {
+    let (mut uris, mut faults) = (settings.broker.uris.clone(), Vec::new());
     if questions.is_empty() {
-        connect(&mut uris, settings, options, reporter, limit).await?.close().await;
+        connect(&mut uris, settings, reporter, limit).await?.close().await;
     }
     for question in questions {
-        let connection = connect(&mut uris, settings, options, reporter, limit).await?;
-        sentences.extend(Box::pin(answer(connection, question, reporter, limit)).await);
+        let connection = connect(&mut uris, settings, reporter, limit).await?;
+        faults.extend(Box::pin(answer(connection, question, limit)).await);
     }
-    Ok(sentences)
+    Ok(faults)
 }
 
 /// Connects to the first broker that answers, and moves it to the front of `uris`.
 async fn connect(
     uris: &mut [BrokerUri],
     settings: &Settings,
-    options: &Options,
     reporter: &Reporter,
     limit: Duration,
-) -> Result<Connection, BrokerError> {
+) -> Result<Connection, Fault> {
     let (share, mut reasons) = (limit / uris.len() as u32, Vec::new());
     for _ in 0..uris.len() {
-        match timeout(share, Connection::open(&uris[0], settings, options, PURPOSE)).await {
+        match timeout(share, Connection::open(&uris[0], settings, PURPOSE)).await {
             Ok(Ok(connection)) => return Ok(connection),
-            Ok(Err(error)) => reasons.push(reporter.report(error.fault)),
+            Ok(Err(error)) => reasons.push(reporter.explain(error.fault).reveal().reason.clone()),
             Err(_) => reasons.push(format!("{}: no answer within {} s", uris[0].endpoint(), share.as_secs_f32())),
         }
         uris.rotate_left(1);
     }
-    Err(BrokerError::new(reasons.join("; ")))
+    Err(Fault::plain(FaultKind::Connection, reasons.join("; ")))
 }
 
-async fn answer(
-    mut connection: Connection,
-    question: NodeCheck<'_>,
-    reporter: &Reporter,
-    limit: Duration,
-) -> Option<String> {
+async fn answer(mut connection: Connection, question: NodeCheck<'_>, limit: Duration) -> Option<Fault> {
+    let finding = |reason: String| Fault::plain(FaultKind::Other, reason);
     let (dialect, topic_prefix) = (connection.dialect, connection.topic_prefix.clone());
     let (name, is_source) = match question {
         NodeCheck::Kind(name) => {
@@ -85,15 +79,17 @@ async fn answer(
                     Some(error)
                 }
             };
-            return refusal.map(|error| format!("{name:?}: {error}"));
+            return refusal.map(|error| finding(format!("{name:?}: {error}")));
         }
         NodeCheck::Lookup => {
             let reason = match within(limit, why_unchecked(&mut connection)).await {
                 Ok(reason) => reason,
-                Err(error) => return Some(format!("a request to the broker's management address has failed: {error}")),
+                Err(error) => {
+                    return Some(finding(format!("a request to the broker's management address has failed: {error}")));
+                }
             };
             connection.close().await;
-            return reason.map(str::to_owned);
+            return reason.map(str::to_owned).map(finding);
         }
         NodeCheck::Source(name) => (dialect.qualified(name), true),
         NodeCheck::Target(name) => (dialect.qualified(name), false),
@@ -111,13 +107,11 @@ async fn answer(
     match problem {
         Ok(problem) => {
             connection.close().await;
-            problem.map(|problem| format!("{context}: {problem}"))
+            problem.map(|problem| finding(format!("{context}: {problem}")))
         }
         // The kind tells the caller that the broker has not refused the node, which may well exist.
-        Err(error) if error.condition.is_empty() => {
-            Some(reporter.report(error.fault.within(&context).of_kind(FaultKind::Connection)))
-        }
-        Err(error) => Some(format!("{context}: {error}")),
+        Err(error) if error.condition.is_empty() => Some(error.fault.within(&context).of_kind(FaultKind::Connection)),
+        Err(error) => Some(finding(format!("{context}: {error}"))),
     }
 }
 

@@ -7,7 +7,6 @@ use fe2o3_amqp::types::primitives::{Symbol, Value};
 
 use crate::dialect::Dialect;
 use crate::error::{BrokerError, NOT_FOUND};
-use crate::reported;
 
 impl Dialect {
     /// Maps a delivery state to a settlement; `None` if the state is not terminal.
@@ -25,28 +24,25 @@ impl Dialect {
             DeliveryState::Accepted(_) => return Some(Ok(())),
             // Only an exchange has bindings.
             DeliveryState::Released(_) if self.routes_by_bindings && to.starts_with("/queues/") => {
-                reported::unroutable(
-                    reporter,
-                    quoting(|to| format!("the broker has no queue at {to:?}"), "create it, or correct to.address"),
-                )
+                DeliveryError::Unroutable(quoting(
+                    |to| format!("the broker has no queue at {to:?}"),
+                    "create it, or correct to.address",
+                ))
             }
-            DeliveryState::Released(_) if self.routes_by_bindings => reported::unroutable(
-                reporter,
-                quoting(|to| format!("no queue is bound to {to:?}"), "create or bind the queue, or correct to.address"),
-            ),
-            DeliveryState::Released(_) | DeliveryState::Modified(_) => reported::retry(
-                reporter,
-                quoting(
-                    |to| format!("the broker released the message for {to:?}"),
-                    "check the queue, and the broker's log",
-                ),
-            ),
+            DeliveryState::Released(_) if self.routes_by_bindings => DeliveryError::Unroutable(quoting(
+                |to| format!("no queue is bound to {to:?}"),
+                "create or bind the queue, or correct to.address",
+            )),
+            DeliveryState::Released(_) | DeliveryState::Modified(_) => DeliveryError::Retry(quoting(
+                |to| format!("the broker released the message for {to:?}"),
+                "check the queue, and the broker's log",
+            )),
             DeliveryState::Rejected(rejected) if self.routes_by_bindings && rejected.error.is_none() => {
                 let remedy = "let its consumers catch up, or raise its limit; start broker nodes that are down";
-                reported::retry(
-                    reporter,
-                    quoting(|to| format!("a destination queue of {to:?} is full or not available"), remedy),
-                )
+                DeliveryError::Retry(quoting(
+                    |to| format!("a destination queue of {to:?} is full or not available"),
+                    remedy,
+                ))
             }
             DeliveryState::Rejected(rejected) => {
                 let fault =
@@ -55,12 +51,12 @@ impl Dialect {
                 let meant = self.failures.iter().find(|(text, _)| is_generic && fault.text().contains(text));
                 if meant.is_some_and(|(_, condition)| *condition == NOT_FOUND) || (is_generic && self.is_temporary(to))
                 {
-                    reported::unroutable(reporter, fault.fault)
+                    DeliveryError::Unroutable(reporter.explain(fault.fault))
                 } else if meant.is_some() || fault.is_transient() || rejected.error.as_ref().is_some_and(is_unavailable)
                 {
-                    reported::retry(reporter, fault.fault)
+                    DeliveryError::Retry(reporter.explain(fault.fault))
                 } else {
-                    DeliveryError::Refused { reason: fault.to_string() }
+                    DeliveryError::Refused(fault.to_string())
                 }
             }
         }))

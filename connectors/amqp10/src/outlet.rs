@@ -14,8 +14,8 @@ use crate::connection::within;
 use crate::direction::Direction;
 use crate::error::{BrokerError, TOO_LARGE};
 use crate::frame_stream::ticker;
+use crate::inbox;
 use crate::sender::{Content, QueuedMessage, Sender, log_idle};
-use crate::{inbox, reported};
 
 const TICK: Duration = Duration::from_millis(250);
 /// A wait for credit is reported as blocked only after this long; shorter waits are ordinary flow control.
@@ -44,7 +44,8 @@ impl OutletHandle {
     pub(crate) fn submit(&self, burst: impl IntoIterator<Item = Content>) -> Vec<Settlement> {
         let wrap = |content| {
             let ((answer, answered), failure) = (oneshot::channel(), Arc::clone(&self.failure));
-            let ended = move |_| Err(failure.get().cloned().unwrap_or_else(reported::closed_outlet));
+            let ended =
+                move |_| Err(failure.get().cloned().unwrap_or_else(|| DeliveryError::interrupted(crate::CLOSED)));
             (QueuedMessage { content, answer }, answered.map(|outcome| outcome.unwrap_or_else(ended)).boxed())
         };
         let (messages, settlements): (Vec<_>, Vec<_>) = burst.into_iter().map(wrap).unzip();
@@ -82,10 +83,10 @@ impl OutletTask {
         self.direction.forget_outlet();
         if let Err(fault) = outcome {
             let (route, reporter) = (self.route.as_str(), &self.direction.reporter);
-            let reason = &failure.get_or_init(|| reported::retry(reporter, fault.fault.clone())).to_string();
-            reporter.outlet_failed(route, reason);
+            let explained = failure.get_or_init(|| DeliveryError::Retry(reporter.explain(fault.fault.clone()))).fault();
+            reporter.outlet_failed(route, &explained);
             if !sender.is_some_and(|sender| sender.refuse_culprits(&fault)) {
-                self.direction.failed(route, reason);
+                self.direction.failed(route, &explained.reveal().reason);
             }
         } else if let Some(sender) = &mut sender {
             sender.connection.close().await;
@@ -188,8 +189,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn a_burst_that_is_submitted_while_the_task_ends_is_settled() {
         let broker = BrokerConfig::new(vec!["amqp://127.0.0.1:1".parse().unwrap()]);
-        let connector =
-            Amqp10Connector::new(Settings { name: "bus".to_owned(), broker, login: None, clock: || 0 }).unwrap();
+        let connector = Amqp10Connector::new(Settings::new("bus", broker, || 0)).unwrap();
         let burst = || [Content::Encoded { to: "q".to_owned(), payload: bytes::Bytes::new() }];
         let mut time_is_up = Box::pin(tokio::time::sleep(Duration::from_secs(5)));
         for round in (0..).take_while(|_| time_is_up.as_mut().now_or_never().is_none()) {

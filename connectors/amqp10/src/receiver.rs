@@ -97,7 +97,7 @@ impl Receiver {
             locks.attach(&mut connection)?;
         }
         let backout = dialect.backout_suffix.map(|suffix| {
-            let queue = direction.options.backout_queue.clone().unwrap_or_else(|| format!("{}{suffix}", node.address));
+            let queue = direction.settings.backout_queue.clone().unwrap_or_else(|| format!("{}{suffix}", node.address));
             Backout::new(direction, route, node.address, queue)
         });
         let ticks = (locks.is_some() || backout.is_some()).then(|| ticker(TICK));

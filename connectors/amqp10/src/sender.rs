@@ -17,10 +17,10 @@ use tokio::sync::oneshot;
 use self::links::{Link, LinkPhase};
 use crate::address::{AddressLimit, forbids_topic};
 use crate::connection::Connection;
+use crate::encode;
 use crate::error::{BrokerError, TOO_LARGE};
 use crate::frame_stream::malformed;
 use crate::link::{credit_in, has_node};
-use crate::{encode, reported};
 
 type OutcomeSender = oneshot::Sender<Result<(), DeliveryError>>;
 
@@ -108,11 +108,9 @@ impl Sender {
                     let to = dialect.target(&message.address);
                     let limit = self.address_limit.as_ref().filter(|_| message.address.exchange.is_empty());
                     let payload = match limit.and_then(|limit| dialect.added_syntax(&to, limit)) {
-                        Some(syntax) => Err(DeliveryError::Refused {
-                            reason: format!(
-                                "a placeholder put {syntax:?} into the address {to:?}, which the broker would read as syntax"
-                            ),
-                        }),
+                        Some(syntax) => Err(DeliveryError::Refused(format!(
+                            "a placeholder put {syntax:?} into the address {to:?}, which the broker would read as syntax"
+                        ))),
                         None => encode::sections(&message, dialect.split(&to).address, self.connection.form),
                     };
                     (to, payload)
@@ -124,7 +122,7 @@ impl Sender {
                 _ if matches!(dialect.split(&ticket.to).address, "" | "/queues/") => {
                     let cause = "its address is empty";
                     let fault = Fault::new(FaultKind::Other, cause, "correct to.address").because(cause);
-                    ticket.settle(Err(reported::unroutable(&self.reporter, fault)));
+                    ticket.settle(Err(DeliveryError::Unroutable(self.reporter.explain(fault))));
                 }
                 Ok(payload) => self.waiting.push_back((ticket, payload)),
                 Err(error) => ticket.settle(Err(error)),
@@ -151,7 +149,7 @@ impl Sender {
             if let Some(limit) = link.max_size.filter(|limit| ticket.size as u64 > *limit) {
                 let PendingDelivery { to, size, .. } = &ticket;
                 let reason = format!("the message has {size} bytes, and the max-message-size of {to:?} is {limit}");
-                ticket.settle(Err(DeliveryError::Refused { reason }));
+                ticket.settle(Err(DeliveryError::Refused(reason)));
                 continue;
             }
             let id = self.connection.session.next_delivery_id();
@@ -253,19 +251,18 @@ impl Sender {
                 let outcome = outcome.unwrap_or_else(|| {
                     let cause = "the broker settled the message without an outcome";
                     let remedy = "see the broker's log; the bridge sends the message again";
-                    Err(reported::retry(&self.reporter, Fault::new(FaultKind::Other, cause, remedy)))
+                    Err(DeliveryError::Retry(Fault::new(FaultKind::Other, cause, remedy)))
                 });
                 if is_too_large {
                     self.too_large = ticket.size;
                 }
                 self.has_succeeded |= outcome.is_ok();
                 self.unanswered = Duration::ZERO;
-                if let Err(error) = &outcome
+                if let Err(DeliveryError::Retry(fault)) = &outcome
                     && self.is_replacement
                     && !self.has_succeeded
-                    && let Some(fault) = reported::fault_of_retry(&self.reporter, error)
                 {
-                    return Err(fault.into());
+                    return Err(fault.clone().into());
                 }
                 ticket.settle(outcome);
             }
@@ -284,7 +281,7 @@ impl Sender {
             && let Some(ticket) = largest.and_then(|id| self.unsettled.remove(&id))
         {
             self.too_large = ticket.size;
-            ticket.settle(Err(DeliveryError::Refused { reason: fault.to_string() }));
+            ticket.settle(Err(DeliveryError::Refused(fault.to_string())));
         }
     }
 
@@ -292,7 +289,7 @@ impl Sender {
     pub(crate) fn refuse_culprits(self, fault: &BrokerError) -> bool {
         let mut found = fault.condition == TOO_LARGE && self.too_large > 0;
         for ticket in self.unsettled.into_values().filter(|ticket| forbids_topic(fault, &ticket.to)) {
-            ticket.settle(Err(DeliveryError::Refused { reason: fault.to_string() }));
+            ticket.settle(Err(DeliveryError::Refused(fault.to_string())));
             found = true;
         }
         found

@@ -16,12 +16,6 @@ pub struct Settings {
     pub login: Option<Login>,
     /// Returns the milliseconds since 1970, for `absolute-expiry-time`.
     pub clock: fn() -> i64,
-}
-
-/// The optional settings of an AMQP 1.0 connector.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Options {
     /// Overrides the kind of broker, which is otherwise detected when a connection opens.
     pub dialect: Option<BrokerKind>,
     /// Whether application properties get names and types that JMS allows.
@@ -66,6 +60,22 @@ pub enum ConfigError {
 }
 
 impl Settings {
+    /// Creates settings without a separate login, for a broker whose kind is detected.
+    pub fn new(name: impl Into<String>, broker: BrokerConfig, clock: fn() -> i64) -> Self {
+        Self {
+            name: name.into(),
+            broker,
+            login: None,
+            clock,
+            dialect: None,
+            jms_property_names: false,
+            jms_text_messages: false,
+            backout_queue: None,
+            tokens: None,
+            connect_to: None,
+        }
+    }
+
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         let BrokerConfig { uris, tls, .. } = &self.broker;
         if uris.is_empty() {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use connector_api::{Fault, FaultKind, Secret};
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, TryFutureExt};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -22,14 +21,9 @@ const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(15);
 /// Issues the tokens with which a connector logs in.
 pub trait TokenSource: Send + Sync + fmt::Debug {
     /// Returns a valid token. Every connection calls this when it opens, and again when half of the token's
-    /// remaining lifetime or five minutes have passed, so the source should cache. The error is logged, and must not
+    /// remaining lifetime or five minutes have passed, so the source should cache. The fault is logged, and must not
     /// contain a secret.
-    fn token(&self) -> BoxFuture<'_, Result<AccessToken, String>>;
-
-    /// Like [`token`](Self::token), for a source that knows the remedy of its errors. The connector calls this method.
-    fn token_or_fault(&self) -> BoxFuture<'_, Result<AccessToken, Fault>> {
-        self.token().map_err(|reason| Fault::plain(FaultKind::Connection, reason)).boxed()
-    }
+    fn token(&self) -> BoxFuture<'_, Result<AccessToken, Fault>>;
 }
 
 /// A token and its expiry.
@@ -149,5 +143,5 @@ fn fetch_after(source: &Arc<dyn TokenSource>, delay: Duration) -> AbortOnDropHan
 
 async fn fetch(source: &dyn TokenSource) -> Result<AccessToken, Fault> {
     let late = |_| Fault::plain(FaultKind::Connection, format!("no access token within {} s", FETCH_TIMEOUT.as_secs()));
-    timeout(FETCH_TIMEOUT, source.token_or_fault()).await.map_err(late)?
+    timeout(FETCH_TIMEOUT, source.token()).await.map_err(late)?
 }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 pub use self::arrived::{ArrivedMessage, ArrivedValue};
 pub use self::inlets::*;
 use crate::{
-    Address, Body, Connector, DeliveryError, Headers, Message, Outlet, OutletOptions, Settlement, Status, Value,
+    Address, Body, Connector, DeliveryError, Fault, Headers, Message, Outlet, OutletOptions, Settlement, Status, Value,
 };
 
 /// Timeout for an expected event. Generous, because the machine may be busy.
@@ -227,7 +227,7 @@ pub async fn tells_unroutable_messages_from_those_around_them<R: TestBroker>(rig
     }
     for (number, outcome) in outcomes.into_iter().enumerate() {
         match outcome {
-            Err(DeliveryError::Unroutable { reason }) if is_lost(number) => assert!(!reason.is_empty()),
+            Err(DeliveryError::Unroutable(fault)) if is_lost(number) => assert!(!fault.reveal().reason.is_empty()),
             Ok(()) if !is_lost(number) => {}
             other => {
                 panic!("message {number}, {} unroutable: {other:?}", if is_lost(number) { "is" } else { "is not" })
@@ -245,7 +245,7 @@ pub async fn retries_after_a_negative_confirm<R: TestBroker>(rig: &R) {
     let burst = (0..9).map(|number| numbered(if number % 3 == 0 { &full } else { &there }, number)).collect();
     for (number, outcome) in settle(outlet.deliver(burst).await).await.into_iter().enumerate() {
         match outcome {
-            Err(DeliveryError::Retry { reason }) if number % 3 == 0 => assert!(!reason.is_empty()),
+            Err(DeliveryError::Retry(fault)) if number % 3 == 0 => assert!(!fault.reveal().reason.is_empty()),
             Ok(()) if number % 3 != 0 => {}
             other => panic!("message {number}: {other:?}"),
         }
@@ -300,7 +300,7 @@ pub async fn resolves_everything_when_the_system_freezes<R: TestBroker>(rig: &R)
     for (number, outcome) in settle(settlements).await.iter().enumerate() {
         assert!(is_retry(outcome), "message {number}: {outcome:?}");
     }
-    await_status(&*connector, |status| matches!(status, Status::Connecting { reason: Some(_), .. })).await;
+    await_status(&*connector, |status| matches!(status, Status::Connecting { fault: Some(_), .. })).await;
     rig.reconnect().await;
     settle_one(&mut *open(&*connector).await, numbered(&address, 50))
         .await
@@ -312,7 +312,7 @@ pub async fn waits_for_a_system_that_is_not_there<R: TestBroker>(rig: &R) {
     let address = rig.destination().await;
     rig.disconnect().await;
     let connector = rig.connector();
-    let status = await_status(&*connector, |status| matches!(status, Status::Connecting { reason: Some(_), .. })).await;
+    let status = await_status(&*connector, |status| matches!(status, Status::Connecting { fault: Some(_), .. })).await;
     assert_no_secrets(rig, &format!("{status:?} {connector:?}"));
     for _ in 0..3 {
         let waiting = timeout(QUIET_PERIOD, connector.outlet(options())).await;
@@ -333,7 +333,11 @@ pub async fn shows_that_it_is_blocked<R: TestBroker>(rig: &R) {
     rig.block().await;
     // A broker may notify only connections that publish.
     let mut settlements = outlet.deliver(vec![numbered(&address, 0)]).await;
-    await_status(&*connector, |status| matches!(status, Status::Blocked { reason, .. } if !reason.is_empty())).await;
+    await_status(
+        &*connector,
+        |status| matches!(status, Status::Blocked { fault, .. } if !fault.reveal().reason.is_empty()),
+    )
+    .await;
     settlements.extend(outlet.deliver((1..50).map(|number| numbered(&address, number)).collect()).await);
     let mut settled = Box::pin(settle(settlements));
     assert!(timeout(QUIET_PERIOD, &mut settled).await.is_err(), "nothing resolves while blocked");
@@ -382,7 +386,7 @@ pub async fn opens_outlets_that_do_not_disturb_each_other<R: TestBroker>(rig: &R
     }
     let [first, lost, third] = settlements;
     assert!(settle(first).await.iter().all(Result::is_ok));
-    assert!(settle(lost).await.iter().all(|one| matches!(one, Err(DeliveryError::Unroutable { .. }))));
+    assert!(settle(lost).await.iter().all(|one| matches!(one, Err(DeliveryError::Unroutable(_)))));
     assert!(settle(third).await.iter().all(Result::is_ok));
     for address in [&left, &right] {
         assert_eq!(numbers(&rig.arrived(address).await), (0..60).collect::<Vec<_>>());
@@ -423,7 +427,7 @@ pub async fn probes_once_with_a_sentence<R: TestBroker>(rig: &R) {
     let connector = rig.connector();
     connector.probe(TIMEOUT).await.expect("the broker is reachable");
     rig.disconnect().await;
-    let sentence = connector.probe(TIMEOUT).await.expect_err("the broker is unreachable");
+    let sentence = connector.probe(TIMEOUT).await.expect_err("the broker is unreachable").reveal().reason.clone();
     assert!(sentence.len() > 10 && !sentence.contains('\n'), "{sentence}");
     assert_no_secrets(rig, &sentence);
     rig.reconnect().await;
@@ -495,7 +499,7 @@ async fn settle_one(outlet: &mut dyn Outlet, message: Message) -> Result<(), Del
 }
 
 fn is_retry(outcome: &Result<(), DeliveryError>) -> bool {
-    matches!(outcome, Err(DeliveryError::Retry { .. }))
+    matches!(outcome, Err(DeliveryError::Retry(_)))
 }
 
 async fn await_status(connector: &dyn Connector, wanted: impl Fn(&Status) -> bool) -> Status {
@@ -591,4 +595,9 @@ fn assorted(address: &Address, largest_body: usize) -> Vec<Message> {
         Message { body: Body::Clear(large), ..plain(4) },
         plain(5),
     ]
+}
+
+/// Returns the reasons of a check's findings.
+pub fn reasons(faults: &[Fault]) -> Vec<String> {
+    faults.iter().map(|fault| fault.reveal().reason.clone()).collect()
 }

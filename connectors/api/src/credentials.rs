@@ -4,13 +4,11 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::TryFutureExt;
 use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use crate::reconnect::{self, FailedAttempt};
-use crate::{BrokerUri, Fault, FaultKind, Secret};
+use crate::{BrokerUri, Fault, FaultKind, Secret, reconnect};
 
 /// Timeout for reading the credentials; a file on a network volume may block indefinitely.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -120,29 +118,11 @@ impl SharedCredentials {
         while changes.borrow_and_update().uri_for(uri).is_some() && changes.changed().await.is_ok() {}
     }
 
-    /// Like [`reconnect::in_turn`], but reloads the credentials before each retry. A reload adds no attempt and shortens
-    /// no delay, because brokers may lock an account after failed logins. Cancel safe.
-    pub async fn connect<C, E, F>(
-        &self,
-        failures: &mut u32,
-        open: impl Fn(BrokerUri, Arc<Credentials>) -> F,
-        mut report: impl FnMut(FailedAttempt),
-    ) -> C
-    where
-        E: ToString,
-        F: Future<Output = Result<C, E>>,
-    {
-        let open = |uri, credentials| open(uri, credentials).map_err(|error| Fault::unclassified(&error.to_string()));
-        let report = |number, fault: Fault, is_news| {
-            report(FailedAttempt { number, reason: fault.reveal().reason.clone(), is_news });
-        };
-        self.try_in_turn(failures, open, report).await
-    }
-
+    /// A reload adds no attempt and shortens no delay, because brokers may lock an account after failed logins.
     /// `report` gets the number of each failed attempt, its fault, and whether that differs from the node's last one.
     ///
     /// From the second connection in a row that has not lasted, `failures` also selects another node to begin with.
-    pub(crate) async fn try_in_turn<C, F: Future<Output = Result<C, Fault>>>(
+    pub(crate) async fn connect<C, F: Future<Output = Result<C, Fault>>>(
         &self,
         failures: &mut u32,
         open: impl Fn(BrokerUri, Arc<Credentials>) -> F,
@@ -238,20 +218,22 @@ mod tests {
     }
 
     /// Connects, starting with the password "old", to a broker that accepts "new". Each reload yields the next of `reads`.
-    async fn connect(reads: Vec<Result<Credentials, String>>) -> (Vec<String>, Vec<FailedAttempt>) {
+    /// Returns the logins, and the failures that were news.
+    async fn connect(reads: Vec<Result<Credentials, String>>) -> (Vec<String>, Vec<String>) {
         let shared = SharedCredentials::new(cluster("old"));
         let reads = std::sync::Mutex::new(reads.into_iter());
         shared.set_source(Box::new(move || reads.lock().unwrap().next().unwrap_or(Ok(cluster("new")))), || ());
-        let (logins, mut attempts) = (RefCell::new(Vec::new()), Vec::new());
+        let (logins, mut news) = (RefCell::new(Vec::new()), Vec::new());
         let open = |uri: BrokerUri, _| {
             let password = uri.password().unwrap().expose();
             logins.borrow_mut().push(format!("{password}@{}", uri.host()));
-            ready(if password == "new" { Ok(()) } else { Err("refused") })
+            ready(if password == "new" { Ok(()) } else { Err(Fault::unclassified("refused")) })
         };
         let mut failures = 0;
-        let connecting = shared.connect(&mut failures, open, |attempt| attempts.push(attempt));
+        let report = |_, fault: Fault, is_news: bool| news.extend(is_news.then(|| fault.reveal().reason.clone()));
+        let connecting = shared.connect(&mut failures, open, report);
         timeout(Duration::from_mins(1), connecting).await.unwrap();
-        (logins.into_inner(), attempts)
+        (logins.into_inner(), news)
     }
 
     #[tokio::test(start_paused = true)]
@@ -263,8 +245,9 @@ mod tests {
     #[allow(clippy::disallowed_methods, reason = "the clock of this test is virtual")]
     async fn there_is_no_delay_between_the_nodes_of_one_round() {
         let (shared, began) = (SharedCredentials::new(cluster("new")), tokio::time::Instant::now());
-        let open = |uri: BrokerUri, _| ready(if uri.host() == "b" { Ok(()) } else { Err("refused") });
-        shared.connect(&mut 0, open, drop).await;
+        let open =
+            |uri: BrokerUri, _| ready(if uri.host() == "b" { Ok(()) } else { Err(Fault::unclassified("refused")) });
+        shared.connect(&mut 0, open, |_, _, _| ()).await;
         assert_eq!(began.elapsed(), Duration::ZERO);
     }
 
@@ -274,10 +257,10 @@ mod tests {
         let (shared, began) = (SharedCredentials::new(cluster("new")), tokio::time::Instant::now());
         let open = |uri: BrokerUri, _| async move {
             sleep(Duration::from_secs(if uri.host() == "a" { 10 } else { 0 })).await;
-            if uri.host() == "a" { Err("silent") } else { Ok(()) }
+            if uri.host() == "a" { Err(Fault::unclassified("silent")) } else { Ok(()) }
         };
         let mut reasons = Vec::new();
-        shared.connect(&mut 0, open, |attempt| reasons.push(attempt.reason)).await;
+        shared.connect(&mut 0, open, |_, fault, _| reasons.push(fault.reveal().reason.clone())).await;
         assert_eq!(began.elapsed(), reconnect::HEAD_START);
         assert!(matches!(&reasons[..], [reason] if reason.starts_with("a:5672 has not answered")), "{reasons:?}");
     }
@@ -285,9 +268,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_node_whose_connections_do_not_last_is_passed_over() {
         let shared = SharedCredentials::new(cluster("new"));
-        let open = |uri: BrokerUri, _| ready(Ok::<_, &str>(uri.host().to_owned()));
+        let open = |uri: BrokerUri, _| ready(Ok(uri.host().to_owned()));
         for (mut failures, expected) in [(0, "a"), (1, "a"), (2, "b"), (3, "a")] {
-            assert_eq!(shared.connect(&mut failures, open, drop).await, expected);
+            assert_eq!(shared.connect(&mut failures, open, |_, _, _| ()).await, expected);
         }
     }
 
@@ -295,9 +278,8 @@ mod tests {
     async fn a_failed_reload_keeps_the_credentials_and_is_reported_once_for_each_node() {
         let missing = || Err("no file".to_owned());
         let empty = Ok(Credentials::new(Vec::new(), None));
-        let (logins, attempts) = connect(vec![missing(), missing(), missing(), empty]).await;
+        let (logins, news) = connect(vec![missing(), missing(), missing(), empty]).await;
         assert_eq!(logins, ["old@a", "old@b", "old@a", "old@b", "old@a", "new@a"]);
-        let news: Vec<_> = attempts.iter().filter(|it| it.is_news).map(|it| it.reason.as_str()).collect();
         let kept = |why| format!("refused; the previous credentials stay in use: {why}");
         assert_eq!(news, ["refused", &kept("no file"), &kept("no file"), &kept("there is no URI")]);
     }

@@ -9,7 +9,7 @@
 //!
 //! Connectors share their URI type ([`BrokerUri`]), their settings ([`BrokerConfig`]) and their retry policy
 //! ([`reconnect`]). [`SharedCredentials`] lets them pick up a rotated password, and a [`Reporter`] logs their
-//! connection events and remembers each [`Fault`].
+//! connection events. Every failure that an operator may have to act on is a [`Fault`].
 
 pub mod amqp10;
 mod broker;
@@ -101,15 +101,9 @@ pub trait Connector: Send + Sync + fmt::Debug {
 
     /// Returns why a route is waiting for its outlet or inlet although the broker is connected, for example a channel
     /// limit. Returns `None` if it is not waiting, or if the status gives the reason.
-    fn held_up(&self, route: &str) -> Option<String> {
+    fn held_up(&self, route: &str) -> Option<Fault> {
         let _ = route;
         None
-    }
-
-    /// Returns the fault behind a reason that this connector has just reported in a [`Status`], an error or
-    /// [`held_up`](Self::held_up). Those carry only text. By default nothing is known about it.
-    fn fault(&self, reason: &str) -> Fault {
-        Fault::unclassified(reason)
     }
 
     /// Opens an outlet, waiting while the broker is unreachable; never resolves after [`close`](Self::close). Backs off
@@ -142,7 +136,8 @@ pub trait Connector: Send + Sync + fmt::Debug {
     /// unreachable, and fails if the stream is missing or is another kind of queue. By default it always fails.
     fn stream<'a>(&'a self, route: &'a str, name: &'a str) -> BoxFuture<'a, Result<Box<dyn StreamReader>, InletError>> {
         let _ = (route, name);
-        Box::pin(std::future::ready(Err(InletError::new("this connector cannot read streams"))))
+        let fault = Fault::plain(FaultKind::Other, "this connector cannot read streams");
+        Box::pin(std::future::ready(Err(InletError(fault))))
     }
 
     /// Like [`stream`](Self::stream), but the reader may begin at any entry that exists now, and leaves those before it to
@@ -156,41 +151,33 @@ pub trait Connector: Send + Sync + fmt::Debug {
     }
 
     /// Makes one attempt to connect and log in, then disconnects; used by `check --online`. Does not affect the
-    /// connections of outlets and inlets. The error is one line that names the peer, its reply and the remedy.
-    fn probe(&self, timeout: Duration) -> BoxFuture<'_, Result<(), String>>;
+    /// connections of outlets and inlets. The fault's reason is one line that names the peer, its reply and the remedy.
+    fn probe(&self, timeout: Duration) -> BoxFuture<'_, Result<(), Fault>>;
 
     /// Connects like [`probe`](Self::probe) and checks that the exchanges and queues exist, without declaring them.
-    /// Returns a description of each missing or unusable one, in order. The [fault](Self::fault) behind that of a missing
-    /// one may have the entity as its subject. One that the broker does not answer for is listed too, and its fault
-    /// has the kind [`FaultKind::Connection`]. Fails like `probe`.
-    fn missing<'a>(
-        &'a self,
-        wanted: &'a [BrokerEntity],
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<Vec<String>, String>>;
+    /// Returns a fault for each missing or unusable one, in order. That of a missing one may have the entity as its
+    /// subject. One that the broker does not answer for is listed too, with the kind [`FaultKind::Connection`]. Fails like `probe`.
+    fn missing<'a>(&'a self, wanted: &'a [BrokerEntity], timeout: Duration)
+    -> BoxFuture<'a, Result<Vec<Fault>, Fault>>;
 
     /// Connects like [`probe`](Self::probe) and checks for existing queues whose type an inlet cannot consume from,
-    /// without declaring them. Returns a description of each, in order; an inlet on such a queue fails with the same
-    /// text. Fails like `probe`. By default reports nothing.
-    fn unfit<'a>(&'a self, sources: &'a [String], timeout: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    /// without declaring them. Returns a fault for each, in order; an inlet on such a queue fails with the same
+    /// reason. Fails like `probe`. By default reports nothing.
+    fn unfit<'a>(&'a self, sources: &'a [String], timeout: Duration) -> BoxFuture<'a, Result<Vec<Fault>, Fault>> {
         let _ = (sources, timeout);
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
-    /// Returns a description of each target that cannot be published to, in order. For brokers that use the routing key
+    /// Returns a fault for each target that cannot be published to, in order. For brokers that use the routing key
     /// as the whole address. Fails like [`probe`](Self::probe).
-    fn unwritable<'a>(
-        &'a self,
-        targets: &'a [String],
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    fn unwritable<'a>(&'a self, targets: &'a [String], timeout: Duration) -> BoxFuture<'a, Result<Vec<Fault>, Fault>> {
         let _ = (targets, timeout);
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
     /// Returns why [`missing`](Self::missing) and [`unwritable`](Self::unwritable) check nothing on this broker, for
     /// example because a check would create the queue. Fails like [`probe`](Self::probe). By default returns `None`.
-    fn why_unchecked(&self, timeout: Duration) -> BoxFuture<'_, Result<Option<String>, String>> {
+    fn why_unchecked(&self, timeout: Duration) -> BoxFuture<'_, Result<Option<String>, Fault>> {
         let _ = timeout;
         Box::pin(std::future::ready(Ok(None)))
     }
@@ -240,34 +227,37 @@ pub type BurstSettlement = BoxStream<'static, Vec<Result<(), DeliveryError>>>;
 /// it being polled, and dropping it does not cancel the message.
 pub type Settlement = BoxFuture<'static, Result<(), DeliveryError>>;
 
-/// The reason why the broker did not accept a published message.
+/// The reason why the broker did not accept a published message. Its `Display` may quote the message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeliveryError {
     /// A transient failure, such as a lost connection or a negative confirm. The message should be published again
     /// later.
-    #[error("{reason}")]
-    Retry {
-        /// A description for the log.
-        reason: String,
-    },
+    #[error("{}", .0.reveal().reason)]
+    Retry(Fault),
     /// The broker returned the message because it could not route it.
-    #[error("returned as unroutable: {reason}")]
-    Unroutable {
-        /// A description, including the reply code.
-        reason: String,
-    },
-    /// A permanent failure: the message cannot be encoded for this broker, or the broker always rejects it.
-    #[error("{reason}")]
-    Refused {
-        /// A description for the log.
-        reason: String,
-    },
+    #[error("returned as unroutable: {}", .0.reveal().reason)]
+    Unroutable(Fault),
+    /// A permanent failure: the message cannot be encoded for this broker, or the broker always rejects it. The route
+    /// goes on, and the text is recorded with the message.
+    #[error("{0}")]
+    Refused(String),
 }
 
 impl DeliveryError {
-    /// Creates a [`Retry`](Self::Retry) error.
-    pub fn retry(reason: impl Into<String>) -> Self {
-        Self::Retry { reason: reason.into() }
+    /// Creates a [`Retry`](Self::Retry) error for a connection or channel that has ended. `reason` quotes no message.
+    pub fn interrupted(reason: impl Into<String>) -> Self {
+        Self::Retry(Fault::plain(FaultKind::Connection, reason))
+    }
+
+    /// Returns the error as a fault, whose reason is the error's text.
+    pub fn fault(&self) -> Fault {
+        match self {
+            Self::Retry(fault) => fault.clone(),
+            Self::Unroutable(fault) => {
+                fault.clone().edit(|it| it.reason = format!("returned as unroutable: {}", it.reason))
+            }
+            Self::Refused(reason) => Fault::unclassified(reason),
+        }
     }
 }
 
@@ -381,18 +371,8 @@ pub struct QueueCounts {
 
 /// The permanent failure of an inlet: connection lost, queue missing or deleted, or access refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{reason}")]
-pub struct InletError {
-    /// A description, with the broker's own text if it gave one.
-    pub reason: String,
-}
-
-impl InletError {
-    /// Creates an error with this reason.
-    pub fn new(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into() }
-    }
-}
+#[error("{}", .0.reveal().reason)]
+pub struct InletError(pub Fault);
 
 /// An exchange or queue that a route needs in the broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -421,7 +401,7 @@ pub enum Status {
         /// The number of failed attempts since the last connection.
         attempt: u32,
         /// Why the last attempt failed, or why the connection was lost.
-        reason: Option<String>,
+        fault: Option<Fault>,
     },
     /// Connected.
     Up {
@@ -432,8 +412,8 @@ pub enum Status {
     Blocked {
         /// The broker's URI, without credentials.
         peer: String,
-        /// The reason that the broker gave.
-        reason: String,
+        /// Why it does.
+        fault: Fault,
     },
     /// Closed permanently by [`Connector::close`].
     Closed,
@@ -443,5 +423,14 @@ impl Status {
     /// Returns whether there is a connection, blocked or not.
     pub const fn is_connected(&self) -> bool {
         matches!(self, Self::Up { .. } | Self::Blocked { .. })
+    }
+
+    /// Returns why the connection is down or blocked, if that is known.
+    pub const fn fault(&self) -> Option<&Fault> {
+        match self {
+            Self::Connecting { fault, .. } => fault.as_ref(),
+            Self::Blocked { fault, .. } => Some(fault),
+            Self::Up { .. } | Self::Closed => None,
+        }
     }
 }

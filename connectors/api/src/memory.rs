@@ -15,8 +15,8 @@ use tokio::sync::{oneshot, watch};
 use self::queues::{MemoryInlet, Queues};
 use self::streams::{MemoryStreamReader, Streams};
 use crate::{
-    Address, BrokerEntity, Connector, DeliveryError, Inlet, InletError, InletOptions, Message, Outlet, OutletOptions,
-    QueueCounts, Settlement, Status, StreamReader,
+    Address, BrokerEntity, Connector, DeliveryError, Fault, Inlet, InletError, InletOptions, Message, Outlet,
+    OutletOptions, QueueCounts, Settlement, Status, StreamReader,
 };
 
 /// The peer name that a [`MemoryConnector`] reports.
@@ -185,9 +185,10 @@ impl Connector for MemoryConnector {
         .boxed()
     }
 
-    fn probe(&self, _timeout: Duration) -> BoxFuture<'_, Result<(), String>> {
+    fn probe(&self, _timeout: Duration) -> BoxFuture<'_, Result<(), Fault>> {
         let absent = self.system.0.state().absent.clone();
-        let outcome = absent.map_or(Ok(()), |reason| Err(format!("{PEER}: {reason}; is it running?")));
+        let outcome =
+            absent.map_or(Ok(()), |reason| Err(Fault::unclassified(&format!("{PEER}: {reason}; is it running?"))));
         std::future::ready(outcome).boxed()
     }
 
@@ -195,14 +196,14 @@ impl Connector for MemoryConnector {
         &'a self,
         wanted: &'a [BrokerEntity],
         timeout: Duration,
-    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    ) -> BoxFuture<'a, Result<Vec<Fault>, Fault>> {
         async move {
             self.probe(timeout).await?;
             let state = self.system.0.state();
             // Exchanges exist implicitly in this broker.
             let is_missing =
                 |place: &&BrokerEntity| matches!(place, BrokerEntity::Queue(name) if !state.queues.has(name) && !state.streams.has(name));
-            Ok(wanted.iter().filter(is_missing).map(|place| format!("{place}: 404 NOT_FOUND")).collect())
+            Ok(wanted.iter().filter(is_missing).map(|place| Fault::unclassified(&format!("{place}: 404 NOT_FOUND"))).collect())
         }
         .boxed()
     }
@@ -273,7 +274,7 @@ impl MemoryOutlet {
     fn settlement(&self, outcome: oneshot::Receiver<Result<(), DeliveryError>>, delay: Duration) -> Settlement {
         let mut link = self.link.clone();
         let generation = self.generation;
-        let lost = DeliveryError::retry(format!("connection to {PEER} lost, route {}", self.route));
+        let lost = DeliveryError::interrupted(format!("connection to {PEER} lost, route {}", self.route));
         // Counted from now, so that it does not matter when the caller first polls.
         let delay = (!delay.is_zero()).then(|| tokio::time::sleep(delay));
         async move {
@@ -358,9 +359,9 @@ impl BrokerState {
                 }
                 Ok(())
             }
-            PublishResponse::Nack => Err(DeliveryError::retry("negative confirm")),
-            PublishResponse::Unroutable => Err(DeliveryError::Unroutable { reason: "312 NO_ROUTE".to_owned() }),
-            PublishResponse::Refuse => Err(DeliveryError::Refused { reason: "does not fit".to_owned() }),
+            PublishResponse::Nack => Err(DeliveryError::Retry(Fault::unclassified("negative confirm"))),
+            PublishResponse::Unroutable => Err(DeliveryError::Unroutable(Fault::unclassified("312 NO_ROUTE"))),
+            PublishResponse::Refuse => Err(DeliveryError::Refused("does not fit".to_owned())),
         };
         // The receiver may have been dropped.
         let _ = verdict.send(outcome);
@@ -378,8 +379,8 @@ impl BrokerState {
     fn status(&self) -> Status {
         let peer = PEER.to_owned();
         match (&self.absent, &self.blocked) {
-            (Some(reason), _) => Status::Connecting { attempt: 1, reason: Some(reason.clone()) },
-            (None, Some(reason)) => Status::Blocked { peer, reason: reason.clone() },
+            (Some(reason), _) => Status::Connecting { attempt: 1, fault: Some(Fault::unclassified(reason)) },
+            (None, Some(reason)) => Status::Blocked { peer, fault: Fault::unclassified(reason) },
             (None, None) => Status::Up { peer },
         }
     }

@@ -44,58 +44,8 @@ pub async fn first_to_connect<C, E>(
     }
 }
 
-/// A failed connection attempt.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FailedAttempt {
-    /// The attempt's number, counted from 1 since the last connection.
-    pub number: u32,
-    /// Why the attempt failed.
-    pub reason: String,
-    /// Whether this is the first attempt at this address, or the previous one failed for another reason.
-    pub is_news: bool,
-}
-
-/// Tries the addresses in turn until one connects, with a [`delay`] before each round that follows a failure. Reports
-/// each failed attempt to `tell`.
-///
-/// `failures` counts consecutive failed rounds; the caller resets it once a connection has lasted for [`STEADY`]. Never
-/// resolves if there are no addresses. Cancel safe.
-pub async fn in_turn<'a, A, C, E, F>(
-    addresses: &'a [A],
-    failures: &mut u32,
-    open: impl Fn(&'a A) -> F,
-    mut tell: impl FnMut(FailedAttempt),
-) -> C
-where
-    E: ToString,
-    F: Future<Output = Result<C, E>>,
-{
-    let mut told = vec![None; addresses.len()];
-    let mut number = 0;
-    loop {
-        if *failures > 0 {
-            sleep(delay(*failures)).await;
-        }
-        for (address, told) in addresses.iter().zip(&mut told) {
-            let reason = match open(address).await {
-                Ok(connection) => return connection,
-                Err(error) => error.to_string(),
-            };
-            number += 1;
-            let is_news = told.as_ref() != Some(&reason);
-            *told = Some(reason.clone());
-            tell(FailedAttempt { number, reason, is_news });
-        }
-        *failures = failures.saturating_add(1);
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
-
-    use tokio::time::Instant;
-
     use super::*;
 
     #[test]
@@ -106,21 +56,5 @@ mod tests {
             assert!(drawn.iter().all(|delay| (whole / 2..=whole).contains(delay)), "{failures}: {drawn:?}");
             assert!(drawn.iter().any(|delay| *delay != drawn[0]), "{failures}: {drawn:?}");
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    #[allow(clippy::disallowed_methods, reason = "the clock of this test is virtual")]
-    async fn addresses_are_tried_in_turn_with_a_pause_between_rounds() {
-        let (began, tries, mut told, mut failures) = (Instant::now(), Cell::new(0), Vec::new(), 0);
-        let open = |address: &'static &'static str| {
-            tries.set(tries.get() + 1);
-            std::future::ready(if tries.get() == 6 { Ok(*address) } else { Err(format!("{address} is down")) })
-        };
-        let found = in_turn(&["a", "b"], &mut failures, open, |attempt| told.push(attempt)).await;
-        assert_eq!((found, failures), ("b", 2));
-        let news: Vec<_> = told.iter().map(|attempt| (attempt.number, attempt.is_news)).collect();
-        assert_eq!(news, [(1, true), (2, true), (3, false), (4, false), (5, false)]);
-        let waited = began.elapsed();
-        assert!((Duration::from_millis(150)..=Duration::from_millis(310)).contains(&waited), "{waited:?}");
     }
 }

@@ -1,46 +1,30 @@
-//! Logs a connector's connection events, and remembers its faults.
+//! Logs a connector's connection events, and completes its faults.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures_util::TryFutureExt;
 
 use crate::{BrokerUri, Credentials, Fault, FaultKind, SharedCredentials, Status};
 
-/// The number of different faults that are remembered at least. A fault that lasts is reported again with each retry.
-const REMEMBERED: usize = 1024;
-
 const RECONNECTS: &str = "check the broker and the network; the bridge reconnects by itself";
 
-/// The one place where a connector turns a [`Fault`] into the text that [`Status`] and the errors carry, so that
-/// [`Connector::fault`](crate::Connector::fault) can turn it back. `purpose` names a connection in the log.
+/// Gives all connectors the same events in the log, and the same remedies. `purpose` names a connection in the log.
 #[derive(Debug)]
 pub struct Reporter {
     connector: String,
     credentials: Arc<SharedCredentials>,
     clock: fn() -> i64,
-    /// By reason. When the first map is full, it replaces the second.
-    faults: Mutex<[HashMap<String, Fault>; 2]>,
 }
 
 impl Reporter {
     /// `clock` returns the milliseconds since 1970.
     pub fn new(connector: &str, credentials: Arc<SharedCredentials>, clock: fn() -> i64) -> Self {
-        Self { connector: connector.to_owned(), credentials, clock, faults: Mutex::default() }
+        Self { connector: connector.to_owned(), credentials, clock }
     }
 
-    /// Remembers a fault, and returns its reason.
-    pub fn report(&self, fault: Fault) -> String {
-        self.remember(self.explain(fault))
-    }
-
-    /// Returns the fault that was reported with this reason.
-    pub fn fault(&self, reason: &str) -> Fault {
-        let found = self.faults().iter().find_map(|faults| faults.get(reason)).cloned();
-        found.unwrap_or_else(|| Fault::unclassified(reason))
-    }
-
-    /// Connects like [`SharedCredentials::connect`]. Logs each failed attempt, and passes its status to `show`.
+    /// Tries the URIs in turn until one connects, and reloads the credentials before each retry. Cancel safe.
+    /// `failures` counts the failed rounds, and the caller resets it once a connection has lasted for
+    /// [`STEADY`](crate::reconnect::STEADY). Logs each failed attempt, and passes its status to `show`.
     pub async fn connect<C, F: Future<Output = Result<C, Fault>>>(
         &self,
         purpose: &str,
@@ -51,7 +35,7 @@ impl Reporter {
         let open = |uri, credentials| open(uri, credentials).map_err(|fault| self.explain(fault));
         let report = |attempt, fault: Fault, is_news| {
             let (connector, words) = (&self.connector, fault.reveal());
-            let reason = self.remember(fault.clone());
+            let reason = &words.reason;
             if is_news {
                 tracing::warn!(
                     event = "connector_retry",
@@ -64,9 +48,9 @@ impl Reporter {
             } else {
                 tracing::debug!(event = "connector_retry", connector, purpose, attempt, reason, "still can't connect");
             }
-            show(Status::Connecting { attempt, reason: Some(reason) });
+            show(Status::Connecting { attempt, fault: Some(fault) });
         };
-        self.credentials.try_in_turn(failures, open, report).await
+        self.credentials.connect(failures, open, report).await
     }
 
     /// Logs a new connection. `dialect` is the kind of broker, if the connector tells them apart.
@@ -74,9 +58,9 @@ impl Reporter {
         tracing::info!(event = "connector_up", connector = self.connector, purpose, peer, dialect, "connected");
     }
 
-    /// Logs a lost connection. `reason` was [reported](Self::report).
-    pub fn down(&self, purpose: &str, peer: &str, reason: &str) {
-        let (connector, fault) = (&self.connector, self.fault(reason));
+    /// Logs a lost connection.
+    pub fn down(&self, purpose: &str, peer: &str, fault: &Fault) {
+        let (connector, reason) = (&self.connector, &fault.reveal().reason);
         tracing::warn!(
             event = "connector_down",
             connector,
@@ -88,9 +72,9 @@ impl Reporter {
         );
     }
 
-    /// Logs that the broker blocks publishing. `reason` was [reported](Self::report).
-    pub fn blocked(&self, purpose: &str, peer: &str, reason: &str) {
-        let (connector, fault) = (&self.connector, self.fault(reason));
+    /// Logs that the broker blocks publishing.
+    pub fn blocked(&self, purpose: &str, peer: &str, fault: &Fault) {
+        let (connector, reason) = (&self.connector, &fault.reveal().reason);
         tracing::warn!(
             event = "connector_blocked",
             connector,
@@ -118,17 +102,21 @@ impl Reporter {
         tracing::info!(event = "connector_closed", connector = self.connector, purpose, "connector closed");
     }
 
-    /// Logs that a route's outlet has failed. `reason` was [reported](Self::report).
-    pub fn outlet_failed(&self, route: &str, reason: &str) {
-        tracing::warn!(event = "outlet_failed", route, reason, "cannot publish: {}", self.fault(reason).reveal());
+    /// Logs that a route's outlet has failed.
+    pub fn outlet_failed(&self, route: &str, fault: &Fault) {
+        let words = fault.reveal();
+        tracing::warn!(event = "outlet_failed", route, reason = words.reason, "cannot publish: {words}");
     }
 
-    /// Logs that a route's inlet has failed. `reason` was [reported](Self::report).
-    pub fn inlet_failed(&self, route: &str, queue: &str, reason: &str) {
-        tracing::warn!(event = "inlet_failed", route, queue, reason, "cannot consume: {}", self.fault(reason).reveal());
+    /// Logs that a route's inlet has failed.
+    pub fn inlet_failed(&self, route: &str, queue: &str, fault: &Fault) {
+        let words = fault.reveal();
+        tracing::warn!(event = "inlet_failed", route, queue, reason = words.reason, "cannot consume: {words}");
     }
 
-    fn explain(&self, fault: Fault) -> Fault {
+    /// Adds what only the connector knows: that it reconnects, or that its password is a token and may have expired. Call
+    /// it for every fault whose kind can be `Connection`, `Login` or `Permission`.
+    pub fn explain(&self, fault: Fault) -> Fault {
         if fault.kind() == FaultKind::Connection {
             return fault.edit(|it| _ = it.remedy.get_or_insert_with(|| RECONNECTS.to_owned()));
         }
@@ -137,19 +125,6 @@ impl Reporter {
             Some(password) => password.explain_refusal(fault, (self.clock)()),
             None => fault,
         }
-    }
-
-    fn remember(&self, fault: Fault) -> String {
-        let (reason, [new, old]) = (fault.reveal().reason.clone(), &mut *self.faults());
-        if new.len() >= REMEMBERED {
-            *old = std::mem::take(new);
-        }
-        new.insert(reason.clone(), fault);
-        reason
-    }
-
-    fn faults(&self) -> MutexGuard<'_, [HashMap<String, Fault>; 2]> {
-        self.faults.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -165,22 +140,11 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_leads_back_to_its_fault_until_many_others_have_followed() {
-        let (reporter, fault) = (reporter("password"), Fault::new(FaultKind::Login, "refused", "log in"));
-        let reason = reporter.report(fault.clone());
-        for (round, expected) in [fault, Fault::unclassified(&reason)].into_iter().enumerate() {
-            (0..REMEMBERED)
-                .for_each(|it| drop(reporter.report(Fault::plain(FaultKind::Other, format!("{round} {it}")))));
-            assert_eq!(reporter.fault(&reason), expected);
-        }
-    }
-
-    #[test]
     fn a_refusal_is_explained_by_the_token() {
         let words = |expires: u32, kind| {
             let claims = Base64UrlUnpadded::encode_string(format!("{{\"exp\":{expires}}}").as_bytes());
             let reporter = reporter(&format!("eyJ9.{claims}.signature"));
-            reporter.fault(&reporter.report(Fault::new(kind, "refused", "grant it"))).reveal().to_string()
+            reporter.explain(Fault::new(kind, "refused", "grant it")).reveal().to_string()
         };
         assert!(words(1000, FaultKind::Login).starts_with("the OAuth 2 token has expired"));
         assert!(words(1000, FaultKind::Permission).starts_with("the OAuth 2 token has expired"));

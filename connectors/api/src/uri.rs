@@ -6,7 +6,6 @@ use crate::Secret;
 
 const AMQP_PORT: u16 = 5672;
 const AMQPS_PORT: u16 = 5671;
-const BAD_PORT: UriError = UriError::Port(String::new());
 
 /// A broker's address and credentials. `Display`, `Debug` and parse errors never show the credentials.
 ///
@@ -57,13 +56,12 @@ pub enum UriError {
     /// The host is missing.
     #[error("an AMQP URI without a host; amqp://user:password@host:5672/%2f is expected")]
     Host,
-    /// The port is not a number from 1 to 65535. The string is always empty, because the text in the port's position
-    /// may be a password.
+    /// The port is not a number from 1 to 65535. The text in its position is left out, because it may be a password.
     #[error(
         "an AMQP URI with a port that is not a number from 1 to 65535; amqp://user:password@host:5672/%2f is expected (a \"/\" \
          in a password is written %2F)"
     )]
-    Port(String),
+    Port,
     /// The named part has a percent sign without two hexadecimal digits, bytes that are not UTF-8, or an unencoded
     /// reserved character.
     #[error(
@@ -74,9 +72,6 @@ pub enum UriError {
     /// The path has more than one segment.
     #[error("the path is the name of the virtual host: write a slash in it as %2F")]
     Path,
-    /// An unknown query parameter. Only version 0.1.0 returned this; it is a [warning](BrokerUri::warnings) now.
-    #[error("unknown parameter {0:?}")]
-    Parameter(String),
     /// A query parameter has an invalid value.
     #[error("parameter {name} can't be {value:?}{}", allowed(name))]
     Value {
@@ -340,7 +335,7 @@ fn split_endpoint(endpoint: &str) -> Result<(&str, Option<u16>), UriError> {
     let (host, port) = match endpoint.strip_prefix('[') {
         Some(rest) => {
             let (host, rest) = rest.split_once(']').ok_or(UriError::Host)?;
-            (host, if rest.is_empty() { None } else { Some(rest.strip_prefix(':').ok_or(BAD_PORT)?) })
+            (host, if rest.is_empty() { None } else { Some(rest.strip_prefix(':').ok_or(UriError::Port)?) })
         }
         None => endpoint.split_once(':').map_or((endpoint, None), |(host, port)| (host, Some(port))),
     };
@@ -349,7 +344,7 @@ fn split_endpoint(endpoint: &str) -> Result<(&str, Option<u16>), UriError> {
     }
     let number = |text: &str| match text.parse::<u16>() {
         Ok(port) if port > 0 => Ok(port),
-        _ => Err(BAD_PORT),
+        _ => Err(UriError::Port),
     };
     Ok((host, port.map(number).transpose()?))
 }
@@ -512,7 +507,7 @@ mod tests {
         }
         for port in ["0", "65536", "x", ""] {
             let outcome = format!("amqp://localhost:{port}").parse::<BrokerUri>();
-            assert_eq!(outcome, Err(BAD_PORT));
+            assert_eq!(outcome, Err(UriError::Port));
         }
     }
 

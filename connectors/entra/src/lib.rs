@@ -48,11 +48,7 @@ impl EntraTokens {
 }
 
 impl TokenSource for EntraTokens {
-    fn token(&self) -> BoxFuture<'_, Result<AccessToken, String>> {
-        Box::pin(async { self.token_or_fault().await.map_err(|fault| fault.reveal().reason.clone()) })
-    }
-
-    fn token_or_fault(&self) -> BoxFuture<'_, Result<AccessToken, Fault>> {
+    fn token(&self) -> BoxFuture<'_, Result<AccessToken, Fault>> {
         // A task, so that the request survives its caller: other connections may be waiting for the result.
         let request = async { tokio::spawn(Arc::clone(&self.0).token()).await };
         Box::pin(async { request.await.map_err(|error| Fault::plain(FaultKind::Connection, error.to_string()))? })

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::sync::{Arc, Mutex};
 
 use connector_amqp10::{AccessToken, TokenSource};
-use connector_api::Secret;
+use connector_api::{Fault, Secret};
 use connector_entra::{Application, EntraTokens, Method, Proxy, SecretSource, Settings, SettingsError};
 use futures_util::future::join_all;
 use serde_json::json;
@@ -59,8 +59,8 @@ fn source(method: Method) -> EntraTokens {
 }
 
 #[track_caller]
-fn assert_fails(result: Result<AccessToken, String>, words: &[&str]) {
-    let why = result.unwrap_err();
+fn assert_fails(result: Result<AccessToken, Fault>, words: &[&str]) {
+    let why = result.unwrap_err().reveal().reason.clone();
     assert!(words.iter().all(|word| why.contains(word)), "{words:?}: {why}");
     assert!(!["s3cret", "\n", "Trace ID"].iter().any(|word| why.contains(word)), "{why}");
 }

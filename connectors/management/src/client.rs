@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64ct::{Base64, Encoding};
@@ -91,8 +91,6 @@ pub struct Client {
     virtual_host: String,
     login: Login,
     tls: Option<Arc<ClientConfig>>,
-    /// For the last failure of TLS. The released error has only its text.
-    advice: Mutex<Option<Advice>>,
 }
 
 impl Client {
@@ -100,7 +98,7 @@ impl Client {
     pub fn new(url: ApiUrl, virtual_host: &str, login: Login, files: &TlsFiles) -> Result<Self, ReadError> {
         let tls = url.is_tls().then(|| mqbridge_tls::client_config(files.ca_file.as_deref(), files.identity()));
         let tls = tls.transpose().map_err(|error| ReadError::Tls(error.to_string()))?;
-        Ok(Self { url, virtual_host: virtual_host.to_owned(), login, tls, advice: Mutex::default() })
+        Ok(Self { url, virtual_host: virtual_host.to_owned(), login, tls })
     }
 
     /// Reads the topology within `timeout`. That takes seven requests, and one more for each further 500 queues or
@@ -111,19 +109,19 @@ impl Client {
         off_thread(move || Ok(Topology::from(responses))).await
     }
 
-    /// Returns the fault behind the last error of [`read`](Self::read).
+    /// Returns the fault behind an error of [`read`](Self::read).
     pub fn fault(&self, error: &ReadError) -> Fault {
-        match (error, self.advice.lock().unwrap_or_else(PoisonError::into_inner).clone()) {
-            (ReadError::Tls(_), Some(Advice { cause, remedy, .. })) => {
+        match error {
+            ReadError::Handshake { advice: Advice { cause, remedy, .. }, .. } => {
                 Fault::new(FaultKind::Connection, format!("TLS failed: {cause}"), remedy)
             }
             // A server that wants a client certificate closes the connection only after the handshake.
-            (ReadError::Network(_), _) if self.tls.is_some() => {
+            ReadError::Network(_) if self.tls.is_some() => {
                 let remedy =
                     "check management.url, and set management.tls.cert_file if the API asks for a client certificate";
                 Fault::new(FaultKind::Connection, error.to_string(), remedy)
             }
-            (ReadError::Refused(_), _) => Fault::new(FaultKind::Login, error.to_string(), error.remedy()),
+            ReadError::Refused(_) => Fault::new(FaultKind::Login, error.to_string(), error.remedy()),
             _ => Fault::new(FaultKind::Connection, error.to_string(), error.remedy()),
         }
     }
@@ -218,8 +216,7 @@ impl Client {
         let Some(tls) = &self.tls else { return exchange(socket, request, MAX_RESPONSE).await.map_err(network) };
         let stream = mqbridge_tls::handshake(socket, host, Arc::clone(tls)).await.map_err(|error| {
             let advice = Advice::of_handshake(&error, host, "management.tls");
-            *self.advice.lock().unwrap_or_else(PoisonError::into_inner) = Some(advice);
-            ReadError::Tls(error.to_string())
+            ReadError::Handshake { reason: error.to_string(), advice }
         })?;
         exchange(stream, request, MAX_RESPONSE).await.map_err(network)
     }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use mqbridge_tls::Advice;
+
 /// Why a text is not the URL of a management API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -21,9 +23,17 @@ pub enum ReadError {
     /// The connection or the request failed.
     #[error("{0}")]
     Network(String),
-    /// The certificates can't be loaded, or the handshake failed.
+    /// The certificates can't be loaded.
     #[error("TLS failed: {0}")]
     Tls(String),
+    /// The TLS handshake failed.
+    #[error("TLS failed: {reason}")]
+    Handshake {
+        /// The library's error.
+        reason: String,
+        /// Its cause and remedy.
+        advice: Advice,
+    },
     /// The reading took too long.
     #[error("no complete answer within {} s", .0.as_secs_f32())]
     Timeout(Duration),
@@ -65,7 +75,7 @@ impl ReadError {
             Self::Network(_) => {
                 "check management.url, which needs the port of the plugin rabbitmq_management, usually 15672, or 15671 with https://"
             }
-            Self::Tls(_) => "check management.tls, and that the port expects TLS",
+            Self::Tls(_) | Self::Handshake { .. } => "check management.tls, and that the port expects TLS",
             Self::Timeout(_) | Self::Status { status: 500.., .. } => "check the broker's load and its log",
             Self::Refused(_) => {
                 "check the login and its password; its user needs the tag monitoring and a permission for the virtual host, which may be \"^$\""

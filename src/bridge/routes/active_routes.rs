@@ -77,11 +77,11 @@ impl ActiveRoutes {
             })
     }
 
-    /// Returns the fault behind a reason in a connector's status.
-    pub(crate) fn fault_of(&self, connector: &str, reason: &str) -> Fault {
-        let fault = self.connectors.get(connector).map_or_else(|| Fault::unclassified(reason), |it| it.fault(reason));
+    /// Returns the fault in a connector's status, redacted only if one of its routes can put content into it.
+    pub(crate) fn fault_of(&self, connector: &str, status: &Status) -> Option<Fault> {
+        let fault = status.fault()?.clone();
         let routes = self.routes.entries().iter().map(|route| &route.config);
-        about_addresses(fault, routes.filter(|route| route.to.connector == connector))
+        Some(about_addresses(fault, routes.filter(|route| route.to.connector == connector)))
     }
 
     /// Returns the status of every connection, with its connector's name.

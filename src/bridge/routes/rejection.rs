@@ -126,13 +126,16 @@ pub enum Rejection {
         signed: bool,
     },
     /// The sender may not write to the queue.
-    #[error("{}", self.account_denial().map_or_else(|| format!("{list}: {denied}"), str::to_owned))]
+    #[error("{list}: {denied}")]
     AccessDenied {
         /// The access list that denied access.
         list: AccessListSource,
         /// Why access was denied.
         denied: AccessDenied,
     },
+    /// The sender's account may not log on, for example because it is disabled.
+    #[error("{0}")]
+    AccountDenied(String),
     /// The body cannot be decrypted.
     #[error("{0}")]
     Unopened(DecryptError),
@@ -197,19 +200,6 @@ pub struct RefusalCode {
 }
 
 impl Rejection {
-    /// Denies access to an account that may not log on. The released enums have no variant for that, so it takes a
-    /// combination that cannot occur otherwise: a route's own list is never unreadable.
-    pub(crate) const fn of_account(why: String) -> Self {
-        Self::AccessDenied { list: AccessListSource::Route, denied: AccessDenied::Unreadable(why) }
-    }
-
-    pub(crate) fn account_denial(&self) -> Option<&str> {
-        match self {
-            Self::AccessDenied { list: AccessListSource::Route, denied: AccessDenied::Unreadable(why) } => Some(why),
-            _ => None,
-        }
-    }
-
     /// Returns whether a refused transactional message consumes its sequence number. One that exceeded
     /// `TimeToReachQueue` does not: the sender discards it too and skips the number.
     pub const fn takes_its_turn(&self) -> bool {
@@ -225,7 +215,7 @@ impl Rejection {
     /// Returns whether the refused message is dead-lettered here if its sender requested that. A sender that was
     /// denied access gets no dead letters.
     pub const fn leaves_dead_letter(&self) -> bool {
-        !matches!(self, Self::AccessDenied { .. })
+        !matches!(self, Self::AccessDenied { .. } | Self::AccountDenied(_))
     }
 
     /// Returns whether the destination is not a queue of this machine. No sequence state is kept for such names,
@@ -258,7 +248,7 @@ impl Rejection {
             Self::WrongOwner { .. } => RefusalCode::WRONG_OWNER,
             Self::Untrusted { .. } => RefusalCode::UNTRUSTED,
             Self::Unproven { .. } => RefusalCode::UNPROVEN,
-            Self::AccessDenied { .. } => RefusalCode::ACCESS_DENIED,
+            Self::AccessDenied { .. } | Self::AccountDenied(_) => RefusalCode::ACCESS_DENIED,
             Self::Unopened(_) => RefusalCode::UNOPENED,
             Self::NotEncrypted => RefusalCode::NOT_ENCRYPTED,
             Self::NotPrivate => RefusalCode::NOT_PRIVATE,

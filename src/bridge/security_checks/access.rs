@@ -32,6 +32,7 @@ impl SecurityChecker {
                 Rejection::WrongOwner { .. }
                     | Rejection::Unproven { .. }
                     | Rejection::AccessDenied { .. }
+                    | Rejection::AccountDenied(_)
                     | Rejection::NotEncrypted
                     | Rejection::NotPrivate
             ))
@@ -74,7 +75,7 @@ impl SecurityChecker {
             && let Some(Some(state)) = unanswered.note(self.account_state(claimed.sender(), cache_mode).await)
         {
             let check = |time| state.denial(rules, time).map_or(Ok(()), Err);
-            self.occasion.in_time(self.clock.unix_now(), check).map_err(Rejection::of_account)?;
+            self.occasion.in_time(self.clock.unix_now(), check).map_err(Rejection::AccountDenied)?;
         }
         unanswered.0.map_or(Ok((claimed, requirements)), |error| Err(error.into()))
     }

@@ -22,7 +22,10 @@ impl RefusalDiagnosis {
             (None, Rejection::Unopened(DecryptError::Closed)) => format!("{rejection}; {OTHER_KEY_REMEDY}"),
             (None, _) => rejection.to_string(),
             // The rejection's own text identifies the certificate or the account.
-            (Some(advice), Rejection::WrongOwner { .. } | Rejection::AccessDenied { .. }) => {
+            (
+                Some(advice),
+                Rejection::WrongOwner { .. } | Rejection::AccessDenied { .. } | Rejection::AccountDenied(_),
+            ) => {
                 format!("{rejection}; {}", advice.remedy)
             }
             (Some(RefusalAdvice { cause, remedy }), _) => format!("{cause}; {remedy}"),
@@ -87,7 +90,7 @@ fn setting(rejection: &Rejection, route: &Route) -> Option<RouteSetting> {
         Rejection::WrongOwner { .. } | Rejection::Untrusted { .. } | Rejection::Unproven { .. } => {
             |route| format!("{:?}", (route.from.authenticate, &route.from.trust, route.mode))
         }
-        Rejection::AccessDenied { .. } => |route| format!("{:?}", route.from.senders),
+        Rejection::AccessDenied { .. } | Rejection::AccountDenied(_) => |route| format!("{:?}", route.from.senders),
         Rejection::NotEncrypted | Rejection::NotPrivate => |route| format!("{:?}", route.from.privacy),
         Rejection::QueueFull(_) => |route| format!("{:?}", (route.from.quota, route.from.on_quota)),
         _ => return None,
@@ -107,6 +110,7 @@ fn dependency(rejection: &Rejection, message: &UserMessage, route: Option<&Route
         | Rejection::Untrusted { .. }
         | Rejection::Unproven { .. }
         | Rejection::AccessDenied { .. }
+        | Rejection::AccountDenied(_)
         | Rejection::NotEncrypted
         | Rejection::NotPrivate => Dependency::Directory,
         _ => Dependency::Nothing,
@@ -180,7 +184,7 @@ fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option
                     .into(),
             });
         }
-        Rejection::AccessDenied { .. } if rejection.account_denial().is_some() => {
+        Rejection::AccountDenied(_) => {
             return Some(RefusalAdvice {
                 cause: "the sender's account is not permitted to log on".into(),
                 remedy:

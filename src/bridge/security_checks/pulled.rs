@@ -25,7 +25,10 @@ impl SecurityChecker {
         let (_open, mut session) = SessionLiveness::begin();
         let failure = match checker.examine(message, route, DecryptionRequester::Route, &mut session).await {
             Err(NotAdmitted::Refused(
-                failure @ (Rejection::BadSignature(_) | Rejection::WrongOwner { .. } | Rejection::AccessDenied { .. }),
+                failure @ (Rejection::BadSignature(_)
+                | Rejection::WrongOwner { .. }
+                | Rejection::AccessDenied { .. }
+                | Rejection::AccountDenied(_)),
             )) if message.is_signed() && route.trust.is_none() => failure,
             outcome => return outcome.map(|result| result.marks),
         };

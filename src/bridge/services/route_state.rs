@@ -91,10 +91,7 @@ impl RouteStates {
                 tracing::info!(event = "route_forwarding", route = %route, "the route is ready to forward");
             }
             RouteState::Stopped => tracing::info!(event = "route_stopped", route = %route, "the route has stopped"),
-            RouteState::Failing { reason, since } => {
-                drop(board);
-                return self.fail(route, Fault::unclassified(reason), *since);
-            }
+            RouteState::Failing { .. } => {}
         }
         board.insert(route.to_owned(), (state, None));
     }

@@ -22,18 +22,19 @@ pub(super) fn make(
     };
     let broker = broker.with_uris(|_| Ok::<_, MakeConnectorError>(brokers(uris)))?;
     let clock = || jiff::Timestamp::now().as_millisecond();
-    let mut options = connector_amqp10::Options::default();
     let named = BrokerKind::NAMES.iter().find(|(name, _)| Some(*name) == configured.dialect).map(|(_, kind)| *kind);
     // Only Service Bus has these logins, and its `open` frame does not name it.
     let is_service_bus = configured.entra.is_some() || uris.iter().any(AmqpUri::is_connection_string);
-    options.dialect = named.or(is_service_bus.then_some(BrokerKind::ServiceBus));
-    options.jms_property_names = configured.jms_property_names;
-    options.jms_text_messages = configured.jms_text_messages;
-    options.backout_queue.clone_from(&configured.backout_queue);
-    if let Some(config) = configured.entra.clone() {
-        options.tokens = Some(tokens(name, config, clock)?);
-    }
-    Ok(Arc::new(Amqp10Connector::with_options(Settings { name: name.to_owned(), broker, login, clock }, options)?))
+    let settings = Settings {
+        login,
+        dialect: named.or(is_service_bus.then_some(BrokerKind::ServiceBus)),
+        jms_property_names: configured.jms_property_names,
+        jms_text_messages: configured.jms_text_messages,
+        backout_queue: configured.backout_queue.clone(),
+        tokens: configured.entra.clone().map(|config| tokens(name, config, clock)).transpose()?,
+        ..Settings::new(name, broker, clock)
+    };
+    Ok(Arc::new(Amqp10Connector::new(settings)?))
 }
 
 #[cfg(feature = "entra")]

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use connector_api::memory::MemoryConnector;
-use connector_api::{BrokerEntity, Connector, Inlet, InletOptions, Outlet, OutletOptions, Status};
+use connector_api::{BrokerEntity, Connector, Fault, Inlet, InletOptions, Outlet, OutletOptions, Status};
 use futures_util::future::BoxFuture;
 use tokio::sync::{Barrier, watch};
 
@@ -75,7 +75,7 @@ impl Connector for GatedConnector {
         self.inner.inlet(options)
     }
 
-    fn probe(&self, timeout: Duration) -> BoxFuture<'_, Result<(), String>> {
+    fn probe(&self, timeout: Duration) -> BoxFuture<'_, Result<(), Fault>> {
         self.inner.probe(timeout)
     }
 
@@ -83,7 +83,7 @@ impl Connector for GatedConnector {
         &'a self,
         wanted: &'a [BrokerEntity],
         timeout: Duration,
-    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    ) -> BoxFuture<'a, Result<Vec<Fault>, Fault>> {
         self.inner.missing(wanted, timeout)
     }
 

@@ -13,7 +13,7 @@ use crate::peer::{
 };
 
 fn is_down(status: &Status) -> bool {
-    matches!(status, Status::Connecting { reason: Some(_), .. })
+    matches!(status, Status::Connecting { fault: Some(_), .. })
 }
 
 fn is_up(status: &Status) -> bool {
@@ -21,7 +21,7 @@ fn is_up(status: &Status) -> bool {
 }
 
 fn is_retry(outcome: &Result<(), DeliveryError>) -> bool {
-    matches!(outcome, Err(DeliveryError::Retry { .. }))
+    matches!(outcome, Err(DeliveryError::Retry(_)))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -92,7 +92,8 @@ async fn a_broker_that_is_started_later_is_waited_for() {
     fragile.act(|broker| broker.kill().unwrap()).await;
     let connector = connector(&[&fragile.broker.uri()]);
     let status = await_status(&connector, |status| matches!(status, Status::Connecting { attempt: 2.., .. })).await;
-    let Status::Connecting { reason: Some(reason), .. } = status else { panic!("{status:?}") };
+    let Status::Connecting { fault: Some(fault), .. } = status else { panic!("{status:?}") };
+    let reason = fault.reveal().reason.clone();
     let endpoint = format!("127.0.0.1:{}", fragile.broker.port());
     assert!(reason.contains(&endpoint) && reason.contains("refuses connections"), "{reason}");
 
@@ -103,7 +104,7 @@ async fn a_broker_that_is_started_later_is_waited_for() {
     });
     fragile.act(|broker| broker.start().unwrap()).await;
     let (outcome, connector) = timeout(TIMEOUT, waiting).await.unwrap().unwrap();
-    assert!(matches!(outcome, Err(DeliveryError::Unroutable { .. })), "{outcome:?}");
+    assert!(matches!(outcome, Err(DeliveryError::Unroutable(_))), "{outcome:?}");
     connector.close().await;
 }
 
@@ -119,7 +120,8 @@ async fn a_frozen_broker_is_detected_after_two_heartbeats() {
     // The heartbeats detect this; TCP alone never would.
     let outcomes = deliver(&mut *outlet, (1..100).map(|number| numbered(&address, number)).collect()).await;
     assert!(outcomes.iter().all(is_retry), "{outcomes:?}");
-    let Err(DeliveryError::Retry { reason }) = &outcomes[0] else { panic!() };
+    let Err(DeliveryError::Retry(fault)) = &outcomes[0] else { panic!() };
+    let reason = fault.reveal().reason.clone();
     assert!(reason.contains("no heartbeat"), "{reason}");
     await_status(&connector, is_down).await;
 
@@ -150,7 +152,8 @@ async fn a_block_outlasts_the_heartbeats() {
     alarm("1MB").await;
     let settlements = outlet.deliver((0..100).map(|number| numbered(&address, number)).collect()).await;
     let status = await_status(&connector, |status| matches!(status, Status::Blocked { .. })).await;
-    let Status::Blocked { peer: shown, reason } = status else { panic!("{status:?}") };
+    let Status::Blocked { peer: shown, fault } = status else { panic!("{status:?}") };
+    let reason = fault.reveal().reason.clone();
     assert!(reason.contains("memory"), "{reason}");
     assert!(shown.contains(&fragile.broker.port().to_string()) && !shown.contains("guest"), "{shown}");
 
@@ -186,7 +189,8 @@ async fn an_unresponsive_queue_closes_the_channel_of_its_route_and_is_retried() 
     let outcomes = deliver(&mut *outlet, (1..=3).map(|number| numbered(&address, number)).collect()).await;
     assert!(began.elapsed() >= LIMIT, "{:?}", began.elapsed());
     for outcome in &outcomes {
-        let Err(DeliveryError::Retry { reason }) = outcome else { panic!("{outcomes:?}") };
+        let Err(DeliveryError::Retry(fault)) = outcome else { panic!("{outcomes:?}") };
+        let reason = fault.reveal().reason.clone();
         assert!(reason.contains("neither confirmed nor refused anything for 6 s"), "{reason}");
     }
     // Later messages fail immediately.
@@ -221,7 +225,8 @@ async fn a_forced_close_of_all_connections_is_reported_and_recovered_from() {
         .await;
     timeout(TIMEOUT, status.changed()).await.unwrap().unwrap();
     let outcome = deliver_one(&mut *outlet, numbered(&address, 1)).await;
-    let Err(DeliveryError::Retry { reason }) = outcome else { panic!("{outcome:?}") };
+    let Err(DeliveryError::Retry(fault)) = outcome else { panic!("{outcome:?}") };
+    let reason = fault.reveal().reason.clone();
     assert!(reason.contains("320") && reason.contains("maintenance tonight"), "{reason}");
 
     timeout(TIMEOUT, status.wait_for(is_up)).await.unwrap().unwrap();
@@ -258,5 +263,5 @@ async fn dropping_the_connector_closes_its_connections() {
             }
         }
     });
-    assert!(matches!(outcome.await.unwrap(), DeliveryError::Retry { .. }));
+    assert!(matches!(outcome.await.unwrap(), DeliveryError::Retry(_)));
 }

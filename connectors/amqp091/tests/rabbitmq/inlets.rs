@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::conformance::{ArrivedMessage, numbered, numbers};
+use connector_api::conformance::{ArrivedMessage, numbered, numbers, reasons};
 use connector_api::{
     BrokerEntity, Connector, Delivery, Headers, Inlet, InletError, InletOptions, MAX_DEPTH, MAX_VALUES, Value,
 };
@@ -309,12 +309,12 @@ async fn a_queue_exclusive_to_another_connection_is_reported_with_the_broker_rea
     channel.queue_declare(name.as_str().into(), exclusive, FieldTable::default()).await.unwrap();
     let connector = connector(&[peer.uri()]);
     let error = expect_error(&mut *open_inlet(&connector, &name).await).await;
-    assert!(error.reason.contains("405") && error.reason.contains("RESOURCE_LOCKED"), "{error}");
-    let sentences = connector.missing(&[BrokerEntity::Queue(name.clone())], TIMEOUT).await.unwrap();
+    assert!(error.to_string().contains("405") && error.to_string().contains("RESOURCE_LOCKED"), "{error}");
+    let sentences = reasons(&connector.missing(&[BrokerEntity::Queue(name.clone())], TIMEOUT).await.unwrap());
     assert!(sentences[0].contains(&name) && sentences[0].contains("RESOURCE_LOCKED"), "{sentences:?}");
 
     let error = expect_error(&mut *open_inlet(&connector, &"x".repeat(256)).await).await;
-    assert!(error.reason.contains("256") && error.reason.contains("255"), "{error}");
+    assert!(error.to_string().contains("256") && error.to_string().contains("255"), "{error}");
     connector.close().await;
     owner.close(200, "OK".into()).await.unwrap();
 }
@@ -333,10 +333,10 @@ async fn a_stream_is_refused_with_a_reason() {
     }
 
     let connector = connector(&[peer.uri()]);
-    let unfit = connector.unfit(&queues, TIMEOUT).await.unwrap();
+    let unfit = reasons(&connector.unfit(&queues, TIMEOUT).await.unwrap());
     assert!(unfit.len() == 1 && unfit[0].contains(&stream) && unfit[0].contains("stream"), "{unfit:?}");
     let error = expect_error(&mut *open_inlet(&connector, &stream).await).await;
-    assert_eq!(error.reason, unfit[0]);
+    assert_eq!(error.to_string(), unfit[0]);
     assert_eq!(
         connector.missing(&[BrokerEntity::Queue(stream.clone())], TIMEOUT).await,
         Ok(vec![]),
@@ -355,7 +355,7 @@ async fn missing_exchanges_are_detected() {
     let connector = connector(&[peer.uri()]);
     let wanted =
         [BrokerEntity::Exchange(nowhere.clone()), BrokerEntity::Exchange(there), BrokerEntity::Queue("y".repeat(300))];
-    let sentences = connector.missing(&wanted, TIMEOUT).await.unwrap();
+    let sentences = reasons(&connector.missing(&wanted, TIMEOUT).await.unwrap());
     assert_eq!(sentences.len(), 2, "{sentences:?}");
     assert!(sentences[0].contains("404") && sentences[0].contains(&nowhere), "{sentences:?}");
     assert!(sentences[1].contains("300"), "{sentences:?}");
@@ -376,7 +376,7 @@ async fn a_missing_read_permission_is_reported() {
     let uri = format!("amqp://writer:secret@127.0.0.1:{}/%2f", fragile.broker.port());
     let connector = connector(&[&uri]);
     let error = expect_error(&mut *open_inlet(&connector, &address.routing_key).await).await;
-    assert!(error.reason.contains("403") && error.reason.contains(&address.routing_key), "{error}");
+    assert!(error.to_string().contains("403") && error.to_string().contains(&address.routing_key), "{error}");
     assert!(deliver(&mut *open(&connector, "outward").await, vec![numbered(&address, 0)]).await[0].is_ok());
     let there = [BrokerEntity::Queue(address.routing_key)];
     assert_eq!(connector.missing(&there, TIMEOUT).await, Ok(vec![]), "looking needs no right");
@@ -404,7 +404,7 @@ async fn a_second_connection_is_made_only_for_inlets_and_shows_what_it_is_for() 
     // The error includes the broker's reason for closing the connection.
     fragile.act(|broker| drop(broker.rabbitmqctl(&["close_all_connections", "maintenance tonight"]).unwrap())).await;
     let error = expect_error(&mut *inlet).await;
-    assert!(error.reason.contains("320") && error.reason.contains("maintenance tonight"), "{error}");
+    assert!(error.to_string().contains("320") && error.to_string().contains("maintenance tonight"), "{error}");
     open_one.accept();
     let mut inlet = open_inlet(&connector, &address.routing_key).await;
     for number in 0..3 {

@@ -183,7 +183,10 @@ async fn queues_without_a_leader_close_the_shared_connection_only_once() {
     let subscribe = async |queue: &Address| inlet(&connector, &queue.routing_key, &queue.routing_key).await;
     let fail = async |queue: &Address| {
         let error = timeout(TIMEOUT, subscribe(queue).await.receive()).await.unwrap().unwrap_err();
-        assert!(error.reason.contains("has no leader") && error.reason.contains(&queue.routing_key), "{error}");
+        assert!(
+            error.to_string().contains("has no leader") && error.to_string().contains(&queue.routing_key),
+            "{error}"
+        );
     };
     fail(&queues[0]).await;
 
@@ -221,6 +224,6 @@ async fn a_delay_header_does_not_hide_a_missing_binding_of_an_ordinary_exchange(
     let mut message = numbered(&Address { exchange: "amq.direct".to_owned(), routing_key: fresh_name() }, 0);
     message.headers.set("x-delay", Value::Text("5000".to_owned()));
     let outcome = deliver_one(&mut *open(&connector, "outward").await, message).await;
-    assert!(matches!(outcome, Err(DeliveryError::Unroutable { .. })), "{outcome:?}");
+    assert!(matches!(outcome, Err(DeliveryError::Unroutable(_))), "{outcome:?}");
     connector.close().await;
 }

@@ -137,7 +137,8 @@ async fn an_inlet_waits_for_the_channel_of_an_outlet_without_disturbing_it() {
     let reason = loop {
         assert!(timeout(PACE, &mut inlet).await.is_err(), "there is no channel");
         assert!(deliver_one(&mut *outlet, numbered(&address, 0)).await.is_ok());
-        if let Some(reason) = connector.held_up("inward") {
+        if let Some(fault) = connector.held_up("inward") {
+            let reason = fault.reveal().reason.clone();
             break reason;
         }
         assert!(Instant::now() < deadline, "nobody says why the route waits");

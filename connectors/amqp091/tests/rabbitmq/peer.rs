@@ -196,7 +196,7 @@ pub(crate) fn connector_with_confirm_timeout(confirm_timeout: Duration, uri: &st
 }
 
 pub(crate) fn make(config: BrokerConfig) -> Amqp091Connector {
-    Amqp091Connector::for_broker("rabbit", config).unwrap()
+    Amqp091Connector::new("rabbit", config).unwrap()
 }
 
 pub(crate) fn config(uris: &[&str]) -> BrokerConfig {

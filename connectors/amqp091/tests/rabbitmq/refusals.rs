@@ -30,7 +30,8 @@ async fn a_queue_that_fills_up_accepts_only_some_messages() {
     for number in 0..12 {
         match deliver_one(&mut *outlet, numbered(&address, number)).await {
             Ok(()) => taken += 1,
-            Err(DeliveryError::Retry { reason }) => {
+            Err(DeliveryError::Retry(fault)) => {
+                let reason = &fault.reveal().reason;
                 assert!(reason.contains("negative confirm"), "{reason}");
                 let place = format!("exchange {:?}, routing key {:?}", address.exchange, address.routing_key);
                 assert!(reason.ends_with(&place), "where it was to go: {reason}");
@@ -60,7 +61,8 @@ async fn a_missing_exchange_fails_its_route_only_and_costs_little() {
         opened += 1;
         let burst = (0..1000).map(|number| numbered(&missing, number)).collect();
         for outcome in deliver(&mut *outlet, burst).await {
-            let Err(DeliveryError::Retry { reason }) = outcome else { panic!("{outcome:?}") };
+            let Err(DeliveryError::Retry(fault)) = outcome else { panic!("{outcome:?}") };
+            let reason = fault.reveal().reason.clone();
             assert!(reason.contains("404") && reason.contains(&missing.exchange), "{reason}");
             assert!(
                 reason.contains("; create the exchange in RabbitMQ, or set declare = true in the route"),
@@ -68,7 +70,7 @@ async fn a_missing_exchange_fails_its_route_only_and_costs_little() {
             );
         }
         let after = deliver_one(&mut *outlet, numbered(&queue, 0)).await;
-        assert!(matches!(after, Err(DeliveryError::Retry { .. })), "the channel is gone: {after:?}");
+        assert!(matches!(after, Err(DeliveryError::Retry(_))), "the channel is gone: {after:?}");
         assert_eq!(deliver_one(&mut *other, numbered(&queue, opened)).await, Ok(()), "the other route goes on");
     }
     assert!((2..9).contains(&opened), "opened {opened} times");
@@ -134,7 +136,7 @@ async fn an_exchange_that_vanishes_under_traffic_loses_nothing() {
         }
     }
     let outcomes = settle(settlements).await;
-    assert!(matches!(outcomes.last(), Some(Err(DeliveryError::Retry { .. }))), "{:?}", outcomes.last());
+    assert!(matches!(outcomes.last(), Some(Err(DeliveryError::Retry(_)))), "{:?}", outcomes.last());
 
     peer.exchange(&name, &queue).await;
     let mut outlet = open(&connector, "vanishing").await;
@@ -158,7 +160,7 @@ async fn a_header_table_over_the_frame_limit_is_refused_before_it_is_sent() {
         headers.set("msmq-extension", Value::Bytes(Bytes::from(vec![0x5A; length])));
         Message { headers, ..numbered(&address, number) }
     };
-    let refused = |outcome: &Result<(), DeliveryError>| matches!(outcome, Err(DeliveryError::Refused { .. }));
+    let refused = |outcome: &Result<(), DeliveryError>| matches!(outcome, Err(DeliveryError::Refused(_)));
 
     // Find the largest size that the connector accepts; the broker must accept it too.
     let mut length = FRAME_MAX - 300;
@@ -170,7 +172,7 @@ async fn a_header_table_over_the_frame_limit_is_refused_before_it_is_sent() {
         assert!(outcome.is_ok(), "{length}: {outcome:?}");
         length += 1;
     };
-    let Err(DeliveryError::Refused { reason }) = last else { panic!() };
+    let Err(DeliveryError::Refused(reason)) = last else { panic!() };
     assert!(reason.contains("131073") && reason.contains("131072"), "{reason}");
 
     let burst = vec![with_extension(1, 10), with_extension(2, 1_000_000), with_extension(3, 10)];
@@ -197,7 +199,7 @@ async fn what_is_too_long_for_a_property_does_not_break_the_channel() {
         Message { expiration: Some(TEN_YEARS), ..numbered(&address, 3) },
     ];
     let outcomes = deliver(&mut *outlet, burst).await;
-    assert!(matches!(&outcomes[1], Err(DeliveryError::Refused { reason }) if reason.contains("routing key")));
+    assert!(matches!(&outcomes[1], Err(DeliveryError::Refused(reason)) if reason.contains("routing key")));
     assert!([0, 2, 3].iter().all(|number| outcomes[*number].is_ok()), "{outcomes:?}");
 
     let arrived = peer.drain(&address).await;
@@ -225,7 +227,7 @@ async fn more_routes_than_channels_get_further_connections() {
     assert_eq!(numbers(&peer.drain(&address).await), [0, 1, 2, 3, 4]);
     connector.close().await;
     for outlet in &mut outlets {
-        assert!(matches!(deliver_one(&mut **outlet, numbered(&address, 9)).await, Err(DeliveryError::Retry { .. })));
+        assert!(matches!(deliver_one(&mut **outlet, numbered(&address, 9)).await, Err(DeliveryError::Retry(_))));
     }
 }
 
@@ -250,7 +252,8 @@ async fn a_connection_limit_is_reported_and_a_freed_channel_is_reused() {
     let deadline = Instant::now() + TIMEOUT;
     let reason = loop {
         assert!(timeout(Duration::from_millis(100), &mut waiting).await.is_err(), "there is no channel");
-        if let Some(reason) = connector.held_up("second") {
+        if let Some(fault) = connector.held_up("second") {
+            let reason = fault.reveal().reason.clone();
             break reason;
         }
         assert!(Instant::now() < deadline, "nobody says why the route waits");
@@ -281,7 +284,7 @@ async fn a_probe_says_in_one_sentence_what_is_wrong() {
         (format!("amqps://guest:guest@{endpoint}/%2f"), vec![&endpoint, "TLS"]),
     ] {
         let connector = connector(&[&uri]);
-        let sentence = connector.probe(TIMEOUT).await.unwrap_err();
+        let sentence = connector.probe(TIMEOUT).await.unwrap_err().reveal().reason.clone();
         for word in words {
             assert!(sentence.contains(word), "{word:?} is missing in: {sentence}");
         }
@@ -332,8 +335,8 @@ async fn a_message_that_closes_the_channel_is_found_and_refused() {
             for (number, outcome) in outcomes {
                 match outcome {
                     Ok(()) => {}
-                    Err(DeliveryError::Retry { .. }) => left.push(number),
-                    Err(DeliveryError::Refused { reason }) => refused.push((number, reason)),
+                    Err(DeliveryError::Retry(_)) => left.push(number),
+                    Err(DeliveryError::Refused(reason)) => refused.push((number, reason)),
                     Err(other) => panic!("{other:?}"),
                 }
             }
@@ -362,11 +365,12 @@ fn limit_messages(broker: &PrivateBroker, bytes: usize) {
 async fn login_with_long_token(port: u16) -> String {
     let uri = format!("amqp://guest:eyJ9.e30.{}@127.0.0.1:{port}/%2f", "x".repeat(8991));
     let connector = connector(&[&uri]);
-    let status = await_status(&connector, |it| matches!(it, Status::Connecting { reason: Some(_), .. })).await;
-    let Status::Connecting { reason: Some(reason), .. } = status else { unreachable!() };
+    let status = await_status(&connector, |it| matches!(it, Status::Connecting { fault: Some(_), .. })).await;
+    let Status::Connecting { fault: Some(fault), .. } = status else { unreachable!() };
+    let reason = fault.reveal().reason.clone();
     assert!(!reason.contains("xxx"), "the reason quotes the token");
     connector.close().await;
-    connector.fault(&reason).reveal().to_string()
+    fault.reveal().to_string()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -70,7 +70,7 @@ async fn a_missing_stream_and_another_kind_of_queue_are_refused() {
     deliver_one(open(&connector, "route").await.as_mut(), entry(&queue, 0, 4)).await.unwrap();
     for (name, expected) in [(&fresh_name(), "NOT_FOUND"), (&queue.routing_key, "x-stream-offset")] {
         let error = timeout(TIMEOUT, connector.stream("route", name)).await.unwrap().err().unwrap();
-        assert!(error.reason.contains(expected), "{error}");
+        assert!(error.to_string().contains(expected), "{error}");
     }
     assert_eq!(peer.drain(&queue).await.len(), 1);
 }

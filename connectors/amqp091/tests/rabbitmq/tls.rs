@@ -43,9 +43,10 @@ async fn delivers(connector: &Amqp091Connector, peer: &BrokerClient) {
 /// Asserts that both the probe and the status report the failure. A more specific TLS alert may be lost with the
 /// connection.
 async fn fails(connector: &Amqp091Connector, words: &[&str]) {
-    let sentence = connector.probe(TIMEOUT).await.unwrap_err();
-    let status = await_status(connector, |status| matches!(status, Status::Connecting { reason: Some(_), .. })).await;
-    let Status::Connecting { reason: Some(reason), .. } = status else { panic!("{status:?}") };
+    let sentence = connector.probe(TIMEOUT).await.unwrap_err().reveal().reason.clone();
+    let status = await_status(connector, |status| matches!(status, Status::Connecting { fault: Some(_), .. })).await;
+    let Status::Connecting { fault: Some(fault), .. } = status else { panic!("{status:?}") };
+    let reason = fault.reveal().reason.clone();
     for text in [sentence, reason] {
         for word in words {
             assert!(text.contains(word), "{word:?} is missing in: {text}");

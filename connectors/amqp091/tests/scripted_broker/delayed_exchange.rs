@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use connector_api::conformance::numbered;
-use connector_api::{Address, Connector, DeliveryError, Message, Value};
+use connector_api::{Address, DeliveryError, Message, Value};
 use testkit::{Call, ScriptedBroker};
 
 use crate::peer::{connector, deliver_one, open};
@@ -69,7 +69,7 @@ async fn only_a_message_that_a_delayed_exchange_holds_back_needs_no_queue() {
         let broker = broker(Arc::new(Mutex::new(exchange)));
         let connector = connector(&[&broker.uri()]);
         let outcome = deliver_one(&mut *open(&connector, "outward").await, message(delay)).await;
-        let is_returned = matches!(outcome, Err(DeliveryError::Unroutable { .. }));
+        let is_returned = matches!(outcome, Err(DeliveryError::Unroutable(_)));
         assert_eq!((outcome.is_ok(), is_returned), (is_delivered, !is_delivered), "{delay} {exchange:?}: {outcome:?}");
     }
 }
@@ -79,8 +79,8 @@ async fn without_the_permission_to_ask_a_message_is_kept_and_the_remedy_names_th
     let broker = broker(Arc::new(Mutex::new(Exchange::Refusing(403, "ACCESS_REFUSED - configure access refused"))));
     let connector = connector(&[&broker.uri()]);
     let outcome = deliver_one(&mut *open(&connector, "outward").await, message("5000")).await;
-    let Err(DeliveryError::Unroutable { reason }) = outcome else { panic!("{outcome:?}") };
-    let fault = connector.fault(&reason).reveal().to_string();
+    let Err(DeliveryError::Unroutable(fault)) = outcome else { panic!("{outcome:?}") };
+    let fault = fault.reveal().to_string();
     assert!(fault.contains("grant the configure permission"), "{fault}");
 }
 
@@ -95,7 +95,7 @@ async fn an_ordinary_exchange_that_replaces_a_delayed_one_loses_no_message() {
     }
     *exchange.lock().unwrap() = ORDINARY;
     let outcome = deliver_one(&mut *outlet, message("5000")).await;
-    assert!(matches!(outcome, Err(DeliveryError::Retry { .. })), "{outcome:?}");
+    assert!(matches!(outcome, Err(DeliveryError::Retry(_))), "{outcome:?}");
     let outcome = deliver_one(&mut *open(&connector, "outward").await, message("5000")).await;
-    assert!(matches!(outcome, Err(DeliveryError::Unroutable { .. })), "{outcome:?}");
+    assert!(matches!(outcome, Err(DeliveryError::Unroutable(_))), "{outcome:?}");
 }

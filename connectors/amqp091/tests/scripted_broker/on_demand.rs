@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use connector_api::Connector;
 use connector_api::conformance::numbered;
 use testkit::ScriptedBroker;
 
@@ -29,7 +28,7 @@ async fn a_channel_that_does_not_open_fails_its_messages_with_a_remedy() {
     is_silent.store(true, Ordering::Relaxed);
     let burst = vec![numbered(&BrokerClient::nowhere(), 1)];
     let error = settle(outlets[STANDING_OUTLETS].deliver(burst).await).await.remove(0).unwrap_err();
-    let fault = connector.fault(&error.to_string());
+    let fault = error.fault();
     assert_eq!(fault.reveal().cause, "the broker has not opened a channel in time");
     assert!(fault.reveal().remedy.as_ref().unwrap().contains("check its load"));
 }

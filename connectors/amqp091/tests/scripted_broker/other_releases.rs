@@ -1,5 +1,6 @@
 //! Uses a scripted broker for the behavior of RabbitMQ releases that are not available to the tests.
 
+use connector_api::conformance::reasons;
 use connector_api::{BrokerEntity, Connector, InletOptions};
 use testkit::{Call, ScriptedBroker};
 use tokio::time::timeout;
@@ -44,8 +45,8 @@ async fn a_consumer_timeout_is_named_when_the_consumer_is_cancelled_under_an_ope
         let mut inlet = timeout(TIMEOUT, connector.inlet(options())).await.unwrap();
         let open_one = if takes_long { Some(timeout(TIMEOUT, inlet.receive()).await.unwrap().unwrap()) } else { None };
         let error = timeout(TIMEOUT, inlet.receive()).await.unwrap().unwrap_err();
-        assert!(error.reason.contains("cancelled") && error.reason.contains("deleted"), "{error}");
-        assert_eq!(error.reason.contains("consumer_timeout"), takes_long, "{error}");
+        assert!(error.to_string().contains("cancelled") && error.to_string().contains("deleted"), "{error}");
+        assert_eq!(error.to_string().contains("consumer_timeout"), takes_long, "{error}");
         drop(open_one);
         connector.close().await;
     }
@@ -79,7 +80,7 @@ async fn a_queue_can_be_consumed_without_the_configure_permission() {
     let delivery = timeout(TIMEOUT, inlet.receive()).await.unwrap().unwrap();
     assert_eq!(delivery.message.body, "body");
     delivery.accept();
-    let sentences = connector.missing(&[BrokerEntity::Queue("queue".to_owned())], TIMEOUT).await.unwrap();
+    let sentences = reasons(&connector.missing(&[BrokerEntity::Queue("queue".to_owned())], TIMEOUT).await.unwrap());
     assert!(sentences[0].contains("403") && sentences[0].contains("4.2.6"), "{sentences:?}");
     assert!(!sentences[0].contains("reader"), "the login stays out of every sentence: {sentences:?}");
     connector.close().await;

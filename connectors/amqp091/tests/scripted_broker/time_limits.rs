@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use connector_amqp091::Amqp091Connector;
+use connector_api::conformance::reasons;
 use connector_api::{BrokerConfig, BrokerEntity, Connector, InletOptions, Status};
 use test_support::event_log::EventLog;
 use testkit::ScriptedBroker;
@@ -60,7 +61,7 @@ async fn an_inlet_names_the_request_that_got_no_answer_and_subscribes_again() {
         let connector = impatient(&[&broker]);
         let mut inlet = timeout(TIMEOUT, connector.inlet(inward())).await.unwrap();
         let error = timeout(TIMEOUT, inlet.receive()).await.unwrap().unwrap_err();
-        assert!(error.reason.starts_with("the broker has not answered"), "{name}: {error}");
+        assert!(error.to_string().starts_with("the broker has not answered"), "{name}: {error}");
         subscribe(&connector).await;
     };
     let requests = [(CHANNEL_OPEN, "channel.open"), (DECLARE, "queue.declare"), (QOS, "qos"), (CONSUME, "consume")];
@@ -90,7 +91,7 @@ async fn an_open_inlet_fails_when_its_channel_stops_answering() {
         () = round_trip => panic!("there was no answer"),
         received = timeout(TIMEOUT, inlet.receive()) => received.unwrap().unwrap_err(),
     };
-    assert!(error.reason.starts_with("the broker has not answered basic.qos"), "{error}");
+    assert!(error.to_string().starts_with("the broker has not answered basic.qos"), "{error}");
 }
 
 #[tokio::test]
@@ -137,7 +138,7 @@ async fn a_check_names_the_queues_that_it_cannot_check_and_goes_on() {
     });
     let broker = broker.unwrap();
     let queues = ["silent", "fatal", "missing", "sound"].map(|name| BrokerEntity::Queue(name.to_owned()));
-    let findings = connector(&[&broker.uri()]).missing(&queues, Duration::from_secs(20)).await.unwrap();
+    let findings = reasons(&connector(&[&broker.uri()]).missing(&queues, Duration::from_secs(20)).await.unwrap());
     let expected = ["queue \"silent\": no answer", "queue \"fatal\": 541 INTERNAL_ERROR", "queue \"missing\": 404"];
     assert!(findings.len() == 3 && findings.iter().zip(expected).all(|(it, words)| it.contains(words)), "{findings:?}");
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 use clap::Parser;
-use connector_amqp10::{Amqp10Connector, BrokerKind, Options, Settings};
+use connector_amqp10::{Amqp10Connector, BrokerKind, Settings};
 use connector_api::conformance::{ArrivedMessage, CHECKS, SourceQueue, TestBroker, run_check};
 use connector_api::{Address, BrokerConfig, BrokerEntity, BrokerUri, Connector, InletOptions, TlsFiles};
 use testkit::Proxy;
@@ -112,10 +112,9 @@ impl Queues {
         let tls = TlsFiles { ca_file: self.arguments.ca_file.clone(), client: None };
         let broker = BrokerConfig { tls, heartbeat, ..BrokerConfig::new(vec![self.uri.clone()]) };
         let clock = || SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as i64);
-        let mut options = Options::default();
-        (options.dialect, options.connect_to) = (self.arguments.dialect, connect_to);
-        let settings = Settings { name: "conformance".to_owned(), broker, login: None, clock };
-        Amqp10Connector::with_options(settings, options).map_err(|error| error.to_string())
+        let settings =
+            Settings { dialect: self.arguments.dialect, connect_to, ..Settings::new("conformance", broker, clock) };
+        Amqp10Connector::new(settings).map_err(|error| error.to_string())
     }
 
     /// Checks the login and the queues. Returns the address at which the broker answers.
@@ -127,8 +126,8 @@ impl Queues {
         for address in addresses {
             match self.connector(Some(address), TIMEOUT)?.missing(&wanted, TIMEOUT).await {
                 Ok(missing) if missing.is_empty() => return Ok(address),
-                Ok(missing) => return Err(missing.join("\n")),
-                Err(error) => last_error = error,
+                Ok(missing) => return Err(connector_api::conformance::reasons(&missing).join("\n")),
+                Err(error) => last_error.clone_from(&error.reveal().reason),
             }
         }
         Err(last_error)
@@ -155,7 +154,7 @@ impl Queues {
     async fn drain(&self, queue: &str) -> Result<Vec<ArrivedMessage>, String> {
         let connector = self.connector(None, TIMEOUT)?;
         // The silence counts from when the broker is known to answer.
-        connector.probe(TIMEOUT).await?;
+        connector.probe(TIMEOUT).await.map_err(|fault| fault.reveal().reason.clone())?;
         let options = InletOptions { route: "conformance".to_owned(), address: queue.to_owned(), prefetch: 500 };
         let mut inlet = timeout(TIMEOUT, connector.inlet(options)).await.map_err(|_| "the broker is unreachable")?;
         let mut arrived = Vec::new();
@@ -168,7 +167,7 @@ impl Queues {
                     delivery.accept();
                 }
                 Ok(Ok(_)) => break Err(format!("{queue:?} has messages of another program; use empty queues")),
-                Ok(Err(error)) => break Err(error.reason),
+                Ok(Err(error)) => break Err(error.to_string()),
                 Err(_) => break Ok(arrived),
             }
         };

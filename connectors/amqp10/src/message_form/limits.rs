@@ -46,5 +46,5 @@ fn check(what: impl Display, size: usize, unit: &str, limit: usize, remedy: &str
     if size <= limit {
         return Ok(());
     }
-    Err(DeliveryError::Refused { reason: format!("{what} has {size} {unit}, and the broker allows {limit}; {remedy}") })
+    Err(DeliveryError::Refused(format!("{what} has {size} {unit}, and the broker allows {limit}; {remedy}")))
 }

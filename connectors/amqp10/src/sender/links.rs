@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use connector_api::Fault;
+use connector_api::{DeliveryError, Fault};
 use fe2o3_amqp::types::performatives::Detach;
 
 use super::{Sender, log_idle};
 use crate::dialect::Addresses;
 use crate::error::{BrokerError, NOT_FOUND};
+use crate::link;
 use crate::target::{self, TargetLink};
-use crate::{link, reported};
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum LinkPhase {
@@ -143,7 +143,7 @@ impl Sender {
 
     /// Settles the waiting messages for an address, or all, as unroutable.
     fn return_waiting(&mut self, to: Option<&str>, fault: Fault) {
-        let error = reported::unroutable(&self.reporter, fault);
+        let error = DeliveryError::Unroutable(self.reporter.explain(fault));
         self.unanswered = Duration::ZERO;
         for (ticket, payload) in std::mem::take(&mut self.waiting) {
             if to.is_none_or(|to| to == ticket.to) {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
-use connector_amqp10::{Amqp10Connector, Options, Settings};
+use connector_amqp10::{Amqp10Connector, Settings};
 use connector_api::{
     Address, BrokerConfig, Connector, Delivery, DeliveryError, Inlet, InletOptions, Message, OutletOptions,
 };
@@ -21,12 +21,13 @@ pub(crate) fn config(uri: &str) -> BrokerConfig {
 }
 
 pub(crate) fn make(broker: BrokerConfig) -> Amqp10Connector {
-    make_with(broker, Options::default())
+    make_with(broker, |_| ())
 }
 
-pub(crate) fn make_with(broker: BrokerConfig, options: Options) -> Amqp10Connector {
-    Amqp10Connector::with_options(Settings { name: "bus".to_owned(), broker, login: None, clock: now }, options)
-        .unwrap()
+pub(crate) fn make_with(broker: BrokerConfig, configure: impl FnOnce(&mut Settings)) -> Amqp10Connector {
+    let mut settings = Settings::new("bus", broker, now);
+    configure(&mut settings);
+    Amqp10Connector::new(settings).unwrap()
 }
 
 pub(crate) fn connector(uri: &str) -> Amqp10Connector {

@@ -1,7 +1,7 @@
 //! The form of messages for each kind of broker, as Qpid Proton decodes it, and the reading of other clients' forms.
 
 use bytes::Bytes;
-use connector_amqp10::{Amqp10Connector, BrokerKind, Options, Settings};
+use connector_amqp10::{Amqp10Connector, BrokerKind, Settings};
 use connector_api::conformance::numbered;
 use connector_api::{Body, DeliveryError, GROUP_ID, Headers, IncomingMessage, Message, Value};
 use serde_json::{Value as Json, json};
@@ -21,11 +21,15 @@ struct Rig {
 
 impl Rig {
     fn new(profile: BrokerProfile, kind: BrokerKind, is_for_jms: bool) -> Self {
-        let (broker, mut options) = (ProtonBroker::with_profile(profile).unwrap(), Options::default());
+        let broker = ProtonBroker::with_profile(profile).unwrap();
         broker.order(&json!({ "queue": "q" })).unwrap();
-        (options.dialect, options.jms_property_names, options.jms_text_messages) = (Some(kind), is_for_jms, is_for_jms);
-        let settings = Settings { name: "bus".to_owned(), broker: config(&broker.uri()), login: None, clock: || NOW };
-        Self { broker, connector: Amqp10Connector::with_options(settings, options).unwrap() }
+        let settings = Settings {
+            dialect: Some(kind),
+            jms_property_names: is_for_jms,
+            jms_text_messages: is_for_jms,
+            ..Settings::new("bus", config(&broker.uri()), || NOW)
+        };
+        Self { broker, connector: Amqp10Connector::new(settings).unwrap() }
     }
 
     fn service_bus() -> Self {
@@ -185,7 +189,7 @@ async fn the_limits_of_service_bus_are_checked_before_sending() {
         (session(64), session(65), ["session id", "130 characters", "allows 128", "to.group_id"]),
     ] {
         let outcomes = deliver(&rig.connector, vec![exceeds, fits]).await;
-        assert!(matches!(outcomes[..], [Err(DeliveryError::Refused { .. }), Ok(())]), "{outcomes:?}");
+        assert!(matches!(outcomes[..], [Err(DeliveryError::Refused(_)), Ok(())]), "{outcomes:?}");
         assert_says(&outcomes[0], &words);
     }
     assert_eq!(rig.try_send(Message { correlation_id: Some("c".repeat(255)), ..with([]) }).await, Ok(()));

@@ -11,7 +11,7 @@ mod tokens;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use connector_api::conformance::{ArrivedMessage, numbered, numbers};
+use connector_api::conformance::{ArrivedMessage, numbered, numbers, reasons};
 use connector_api::{Body, BrokerConfig, BrokerEntity, Connector, Delivery, Message, Value};
 use serde_json::json;
 use test_support::inlet_load::{expect, publish, subscribe};
@@ -103,8 +103,8 @@ async fn logins_and_rights_are_checked() {
     for name in &names {
         broker.order(&json!({ "queue": name, "rights": name })).unwrap();
     }
-    let unwritable = connector.unwritable(&names, TIMEOUT).await.unwrap();
-    let unreadable = connector.missing(&names.map(BrokerEntity::Queue), TIMEOUT).await.unwrap();
+    let unwritable = reasons(&connector.unwritable(&names, TIMEOUT).await.unwrap());
+    let unreadable = reasons(&connector.missing(&names.map(BrokerEntity::Queue), TIMEOUT).await.unwrap());
     assert_eq!((unwritable.len(), unreadable.len()), (1, 1));
     assert_says(&unwritable, &["listen", "unauthorized-access"]);
     assert_says(&unreadable, &["send", "unauthorized-access"]);

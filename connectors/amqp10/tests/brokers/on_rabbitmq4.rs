@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use connector_api::conformance::{ArrivedMessage, numbered, numbers};
+use connector_api::conformance::{ArrivedMessage, numbered, numbers, reasons};
 use connector_api::{
     BrokerConfig, BrokerEntity, BrokerUri, ClientCertificate, Connector, Message, Status, TlsFiles, conformance_tests,
 };
@@ -147,9 +147,10 @@ async fn missing_exchanges_and_virtual_hosts_and_streams_are_named() {
     let exchanges = ["amq.topic", "none"].map(|name| BrokerEntity::Exchange(name.to_owned()));
     assert_says(&connector.missing(&exchanges, TIMEOUT).await.unwrap()[0], &["no exchange 'none'"]);
     rabbit.queue(&stream, "stream", &[]).await;
-    let unfit = connector.unfit(&[rabbit.bound_queue().await, fresh_name(), stream.clone()], TIMEOUT).await.unwrap();
+    let unfit =
+        reasons(&connector.unfit(&[rabbit.bound_queue().await, fresh_name(), stream.clone()], TIMEOUT).await.unwrap());
     assert_says(&unfit, &["is a stream"]);
-    assert_eq!(unfit, [inlet(&connector, &stream).await.receive().await.unwrap_err().reason]);
+    assert_eq!(unfit, [inlet(&connector, &stream).await.receive().await.unwrap_err().to_string()]);
 }
 
 #[tokio::test]
@@ -219,7 +220,7 @@ async fn a_long_token_is_named_with_its_length() {
     let broker: BrokerUri = SharedBroker::newest_uri().unwrap().parse().unwrap();
     let connector = connector(&format!("amqp://guest:eyJ9.e30.{}@{}", "x".repeat(8991), broker.endpoint()));
     let mut status = connector.status();
-    let failed = status.wait_for(|it| matches!(it, Status::Connecting { reason: Some(_), .. }));
+    let failed = status.wait_for(|it| matches!(it, Status::Connecting { fault: Some(_), .. }));
     let found = tokio::time::timeout(TIMEOUT, failed).await.unwrap().unwrap().clone();
     assert_says(&found, &["has 9000 bytes", "limit of 8192 bytes"]);
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use connector_amqp10::Options;
+use connector_amqp10::Settings;
 use connector_api::conformance::{ArrivedMessage, SourceQueue, TestBroker, numbered};
 use connector_api::{Address, BrokerConfig, Connector, Message};
 use testkit::Proxy;
@@ -29,9 +29,7 @@ pub(crate) trait Broker: Send + Sync {
         700_000
     }
 
-    fn options(&self) -> Options {
-        Options::default()
-    }
+    fn configure(&self, _: &mut Settings) {}
 }
 
 pub(crate) struct ProxiedBroker<B> {
@@ -57,7 +55,9 @@ impl<B: Broker> TestBroker for ProxiedBroker<B> {
     fn connector(&self) -> Box<dyn Connector> {
         let (heartbeat, connect) = if self.freezes { (2, 5_000) } else { (60, 60_000) };
         let config = config(&format!("{}?connection_timeout={connect}", self.proxy.uri()));
-        Box::new(make_with(BrokerConfig { heartbeat: Duration::from_secs(heartbeat), ..config }, self.broker.options()))
+        Box::new(make_with(BrokerConfig { heartbeat: Duration::from_secs(heartbeat), ..config }, |settings| {
+            self.broker.configure(settings)
+        }))
     }
 
     async fn destination(&self) -> Address {

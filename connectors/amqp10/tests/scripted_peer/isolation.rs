@@ -4,10 +4,10 @@ use std::future::ready;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use connector_amqp10::{AccessToken, Amqp10Connector, BrokerKind, Options, Settings, TokenSource};
+use connector_amqp10::{AccessToken, Amqp10Connector, BrokerKind, Settings, TokenSource};
 use connector_api::conformance::numbered;
 use connector_api::{
-    BrokerConfig, BrokerEntity, Connector, DeliveryError, FaultKind, Inlet, InletOptions, Outlet, OutletOptions,
+    BrokerConfig, BrokerEntity, Connector, DeliveryError, Fault, FaultKind, Inlet, InletOptions, Outlet, OutletOptions,
     Secret, Status,
 };
 use futures_util::future::{BoxFuture, join_all};
@@ -38,12 +38,12 @@ fn clock() -> i64 {
 }
 
 /// No heartbeat is due during a test, so only the limit of a request can end a wait.
-fn connector(brokers: &[&FaultyBroker], configure: impl FnOnce(&mut Options)) -> Amqp10Connector {
+fn connector(brokers: &[&FaultyBroker], configure: impl FnOnce(&mut Settings)) -> Amqp10Connector {
     let defaults = BrokerConfig::new(brokers.iter().map(|broker| broker.uri.clone()).collect());
     let broker = BrokerConfig { heartbeat: Duration::from_hours(1), confirm_timeout: CONFIRM_TIMEOUT, ..defaults };
-    let mut options = Options::default();
-    configure(&mut options);
-    Amqp10Connector::with_options(Settings { name: "bus".to_owned(), broker, login: None, clock }, options).unwrap()
+    let mut settings = Settings::new("bus", broker, clock);
+    configure(&mut settings);
+    Amqp10Connector::new(settings).unwrap()
 }
 
 async fn soon<T>(work: impl Future<Output = T>) -> T {
@@ -163,8 +163,8 @@ async fn a_check_names_each_failing_queue_behind_a_silent_server() {
         assert_eq!(problems.len(), causes.len(), "{problems:?}");
         for ((problem, name), cause) in problems.iter().zip(&names).zip(causes) {
             assert_says(problem, &[name, cause]);
-            let is_undecided = connector.fault(problem).kind() == FaultKind::Connection;
-            assert_eq!(is_undecided, ["silent", "dropping"].contains(&name.as_str()), "{problem}");
+            let is_undecided = problem.kind() == FaultKind::Connection;
+            assert_eq!(is_undecided, ["silent", "dropping"].contains(&name.as_str()), "{problem:?}");
         }
     }
     silent.wait_until(|state| state.ignored == 2).await;
@@ -196,7 +196,7 @@ async fn an_inlet_fails_if_its_locks_wait_too_long_for_the_management_links() {
 struct ChangingToken(Instant);
 
 impl TokenSource for ChangingToken {
-    fn token(&self) -> BoxFuture<'_, Result<AccessToken, String>> {
+    fn token(&self) -> BoxFuture<'_, Result<AccessToken, Fault>> {
         let secret = Secret::new(if Instant::now() < self.0 { "first" } else { "second" });
         Box::pin(ready(Ok(AccessToken::jwt(secret, i64::MAX))))
     }

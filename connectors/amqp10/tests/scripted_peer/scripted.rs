@@ -219,9 +219,9 @@ async fn a_missing_outcome_and_an_empty_address_have_a_remedy() {
     let connector = connect(PeerRole::Receiver, frame(DISPOSITION, &[TRUE, ZERO, ZERO, TRUE])).await;
     for (address, words) in [("q", "without an outcome -> see"), ("", "is empty -> correct")] {
         let outcomes = deliver(&connector, vec![numbered(&at(address), 0)]).await;
-        let Err(DeliveryError::Retry { reason } | DeliveryError::Unroutable { reason }) = &outcomes[0] else {
+        let Err(DeliveryError::Retry(fault) | DeliveryError::Unroutable(fault)) = &outcomes[0] else {
             panic!("{outcomes:?}")
         };
-        assert_says(&connector.fault(reason).redacted().to_string(), &[words]);
+        assert_says(&fault.redacted().to_string(), &[words]);
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     ArrivedMessage, QUIET_PERIOD, TIMEOUT, TestBroker, assert_no_secrets, assert_unchanged, assorted, await_any_status,
-    close, collect, numbered, numbers, open, settle,
+    close, collect, numbered, numbers, open, reasons, settle,
 };
 use crate::{Address, BrokerEntity, Connector, Delivery, Inlet, InletError, InletOptions, Message, Status};
 
@@ -214,7 +214,7 @@ pub async fn delivers_again_what_was_open_when_the_connection_broke<R: TestBroke
     rig.disconnect().await;
     let error = expect_error(&mut *inlet).await;
     assert_no_secrets(rig, &format!("{error:?} {error}"));
-    assert!(!error.reason.is_empty());
+    assert!(!error.to_string().is_empty());
     assert_eq!(expect_error(&mut *inlet).await, error, "every later call returns the same error");
 
     rig.reconnect().await;
@@ -253,7 +253,7 @@ pub async fn notices_when_the_system_freezes_under_an_inlet<R: TestBroker>(rig: 
     let open_one = receive(&mut *inlet).await;
     rig.freeze().await;
     expect_error(&mut *inlet).await;
-    let down = |status: &Status| matches!(status, Status::Connecting { reason: Some(_), .. });
+    let down = |status: &Status| matches!(status, Status::Connecting { fault: Some(_), .. });
     await_any_status(connector.inlet_status(), down).await;
     open_one.accept();
     rig.reconnect().await;
@@ -268,7 +268,7 @@ pub async fn waits_with_inlets_for_a_system_that_is_not_there<R: TestBroker>(rig
     let source = rig.source().await;
     rig.disconnect().await;
     let connector = rig.connector();
-    let down = |status: &Status| matches!(status, Status::Connecting { reason: Some(_), .. });
+    let down = |status: &Status| matches!(status, Status::Connecting { fault: Some(_), .. });
     let status = await_any_status(connector.inlet_status(), down).await;
     assert_no_secrets(rig, &format!("{status:?} {connector:?}"));
     for _ in 0..3 {
@@ -292,7 +292,7 @@ pub async fn tells_that_a_queue_is_missing<R: TestBroker>(rig: &R) {
     for _ in 0..4 {
         let mut inlet = open_inlet(&*connector, &source, 5).await;
         let error = expect_error(&mut *inlet).await;
-        assert!(error.reason.contains("no-such-queue"), "{error}");
+        assert!(error.to_string().contains("no-such-queue"), "{error}");
         assert_eq!(expect_error(&mut *inlet).await, error);
     }
     // Delays of 100, 200 and 400 ms, each reduced by up to half.
@@ -307,7 +307,7 @@ pub async fn fails_when_its_queue_is_deleted<R: TestBroker>(rig: &R) {
     let mut inlet = open_inlet(&*connector, &source, 5).await;
     let open_one = receive(&mut *inlet).await;
     rig.delete(&source.queue).await;
-    assert!(!expect_error(&mut *inlet).await.reason.is_empty());
+    assert!(!expect_error(&mut *inlet).await.to_string().is_empty());
     open_one.accept();
     expect_error(&mut *open_inlet(&*connector, &source, 5).await).await;
 }
@@ -468,7 +468,7 @@ pub async fn says_which_places_are_missing<R: TestBroker>(rig: &R) {
         [BrokerEntity::Queue("no-such-queue".to_owned()), queue, BrokerEntity::Queue("neither".to_owned()), exchange];
     let is_unchecked = connector.why_unchecked(TIMEOUT).await.expect("the broker is reachable").is_some();
     for _ in 0..2 {
-        let missing = connector.missing(&wanted, TIMEOUT).await.expect("the broker is reachable");
+        let missing = reasons(&connector.missing(&wanted, TIMEOUT).await.expect("the broker is reachable"));
         if is_unchecked {
             assert!(missing.is_empty(), "{missing:?}");
             continue;
@@ -478,7 +478,8 @@ pub async fn says_which_places_are_missing<R: TestBroker>(rig: &R) {
         assert!(missing.iter().all(|one| one.len() > 10 && !one.contains('\n')), "{missing:?}");
     }
     rig.disconnect().await;
-    let sentence = connector.missing(&wanted, TIMEOUT).await.expect_err("the broker is unreachable");
+    let sentence =
+        connector.missing(&wanted, TIMEOUT).await.expect_err("the broker is unreachable").reveal().reason.clone();
     assert_no_secrets(rig, &sentence);
     rig.reconnect().await;
 }

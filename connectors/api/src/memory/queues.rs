@@ -11,8 +11,8 @@ use tokio::sync::watch;
 
 use super::{MemoryBroker, PEER, SharedBroker};
 use crate::{
-    Address, Body, Delivery, Disposition, IncomingMessage, Inlet, InletError, InletOptions, Message, QueueCounts,
-    Receipt,
+    Address, Body, Delivery, Disposition, Fault, IncomingMessage, Inlet, InletError, InletOptions, Message,
+    QueueCounts, Receipt,
 };
 
 impl MemoryBroker {
@@ -195,8 +195,13 @@ impl Queues {
 
     pub(super) fn subscribe(&mut self, line: u64, options: &InletOptions) -> Result<u64, InletError> {
         match self.by_name.get(&options.address) {
-            None => return Err(InletError { reason: format!("404 NOT_FOUND - no queue {:?}", options.address) }),
-            Some(Queue { forbidden: Some(reason), .. }) => return Err(InletError { reason: reason.clone() }),
+            None => {
+                return Err(InletError(Fault::unclassified(&format!(
+                    "404 NOT_FOUND - no queue {:?}",
+                    options.address
+                ))));
+            }
+            Some(Queue { forbidden: Some(reason), .. }) => return Err(InletError(Fault::unclassified(reason))),
             Some(_) => {}
         }
         self.next_consumer += 1;
@@ -346,7 +351,7 @@ impl MemoryInlet {
     }
 
     fn try_receive(&self) -> Result<Option<Delivery>, String> {
-        let consumer = self.consumer.clone().map_err(|error| error.reason)?;
+        let consumer = self.consumer.clone().map_err(|error| error.to_string())?;
         if self.link.has_changed().is_err() || *self.link.borrow() != self.generation {
             return Err(format!("connection to {PEER} lost"));
         }
@@ -368,7 +373,7 @@ impl MemoryInlet {
         if is_linked && !std::mem::replace(&mut self.failed, true) {
             self.system.state().queues.count_failure(self.line, &self.route);
         }
-        InletError { reason }
+        InletError(Fault::unclassified(&reason))
     }
 }
 

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::{MemoryBroker, PEER, SharedBroker};
-use crate::{InletError, Message, StreamReader};
+use crate::{Fault, InletError, Message, StreamReader};
 
 impl MemoryBroker {
     /// Creates a stream with these entries. One of the same name is deleted, and its readers fail.
@@ -64,17 +64,19 @@ impl MemoryStreamReader {
         generation: Option<u64>,
     ) -> Result<Self, InletError> {
         let stream = system.state().streams.by_name.get(name).map(|stream| stream.number);
-        let stream = stream.ok_or_else(|| InletError::new(format!("404 NOT_FOUND - no stream {name:?}")))?;
+        let stream =
+            stream.ok_or_else(|| InletError(Fault::unclassified(&format!("404 NOT_FOUND - no stream {name:?}"))))?;
         Ok(Self { system, name: name.to_owned(), stream, offset: 0, link, generation })
     }
 
     fn peek(&self) -> Result<Option<Bytes>, InletError> {
         if self.link.has_changed().is_err() || *self.link.borrow() != self.generation {
-            return Err(InletError::new(format!("connection to {PEER} lost")));
+            return Err(InletError(Fault::unclassified(&format!("connection to {PEER} lost"))));
         }
         let state = self.system.state();
         let stream = state.streams.by_name.get(&self.name).filter(|stream| stream.number == self.stream);
-        let stream = stream.ok_or_else(|| InletError::new(format!("stream {:?} was deleted", self.name)))?;
+        let stream =
+            stream.ok_or_else(|| InletError(Fault::unclassified(&format!("stream {:?} was deleted", self.name))))?;
         Ok(stream.entries.get(self.offset).cloned())
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use connector_api::conformance::{self, ArrivedMessage, SourceQueue, TestBroker};
 use connector_api::memory::MemoryConnector;
 use connector_api::{
-    Address, BrokerEntity, Connector, Delivery, Disposition, Headers, Inlet, InletError, InletOptions, Message, Outlet,
-    OutletOptions, Receipt, Settlement, Status,
+    Address, BrokerEntity, Connector, Delivery, Disposition, Fault, Headers, Inlet, InletError, InletOptions, Message,
+    Outlet, OutletOptions, Receipt, Settlement, Status,
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -284,7 +284,7 @@ impl Connector for FaultyConnector {
         .boxed()
     }
 
-    fn probe(&self, timeout: Duration) -> BoxFuture<'_, Result<(), String>> {
+    fn probe(&self, timeout: Duration) -> BoxFuture<'_, Result<(), Fault>> {
         self.honest.probe(timeout)
     }
 
@@ -292,7 +292,7 @@ impl Connector for FaultyConnector {
         &'a self,
         wanted: &'a [BrokerEntity],
         timeout: Duration,
-    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    ) -> BoxFuture<'a, Result<Vec<Fault>, Fault>> {
         let wanted = if matches!(self.crime, ContractViolation::FindsEverything) { &[] } else { wanted };
         self.honest.missing(wanted, timeout)
     }
@@ -412,13 +412,13 @@ fn distort(honest: Settlement, crime: ContractViolation, mut alive: watch::Recei
     async move {
         match crime {
             ContractViolation::AlwaysSaysYes => Ok(()),
-            ContractViolation::NeverSaysYes => Err(connector_api::DeliveryError::retry("again")),
+            ContractViolation::NeverSaysYes => Err(connector_api::DeliveryError::interrupted("again")),
             ContractViolation::SaysNothingOfFailures => match honest.await {
                 Ok(()) => Ok(()),
                 Err(_) => std::future::pending().await,
             },
             ContractViolation::SettlesOnlyWithItsOutlet if alive.changed().now_or_never().is_some() => {
-                Err(connector_api::DeliveryError::retry("the outlet is gone"))
+                Err(connector_api::DeliveryError::interrupted("the outlet is gone"))
             }
             _ => honest.await,
         }

@@ -112,14 +112,14 @@ async fn queue_faults_can_be_injected() {
     assert_eq!((system.waiting("in"), system.unsettled("in")), (1, 2));
 
     system.cancel_inlets("in", "moved to another node");
-    assert_eq!(inlet.receive().await.unwrap_err().reason, "moved to another node");
+    assert_eq!(inlet.receive().await.unwrap_err().to_string(), "moved to another node");
     first.accept();
     second.refuse();
     assert_eq!((system.waiting("in"), system.unsettled("in")), (1, 0), "on a living connection they still count");
     assert_eq!(system.refused("in"), [message(1)]);
 
     system.forbid("in", Some("403 ACCESS_REFUSED"));
-    assert_eq!(open().await.receive().await.unwrap_err().reason, "403 ACCESS_REFUSED");
+    assert_eq!(open().await.receive().await.unwrap_err().to_string(), "403 ACCESS_REFUSED");
     system.forbid("in", None);
     assert_eq!(open().await.receive().await.unwrap().message, message(2));
     assert_eq!(system.drain("in"), [IncomingMessage { redelivered: true, ..message(2) }], "a dropped delivery is back");

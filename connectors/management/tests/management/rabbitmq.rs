@@ -35,7 +35,7 @@ async fn a_monitoring_user_reads_routing_and_effective_policies() {
     let (url, trusted) = (format!("https://localhost:{port}"), Some(certificates.authority_file()));
     let files = TlsFiles { ca_file: trusted, client: None };
     assert!(read_within(&url, "watcher", &files, TIMEOUT).await.unwrap().has_exchange("amq.topic"));
-    assert!(matches!(read(&url).await, Err(ReadError::Tls(_))));
+    assert!(matches!(read(&url).await, Err(ReadError::Handshake { .. })));
     assert!(matches!(read_within(&url, "wrong", &files, TIMEOUT).await, Err(ReadError::Refused(_))));
     admin.request("DELETE", "permissions/%2f/watcher", &json!({}));
     assert!(read(&admin.url()).await.unwrap_err().to_string().contains("virtual host"));

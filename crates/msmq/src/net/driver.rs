@@ -16,7 +16,7 @@ use super::handler::{MessageHandler, SessionHandler, SettlementHandle, Settlemen
 use super::ports::canonical;
 use super::session_handle::{CloseReasonCell, SendRequest, SessionHandle, WAITING};
 use super::sessions::{SessionPermit, SessionRole};
-use super::turned_away::Caller;
+use super::turned_away::{Caller, TurnAwayCause};
 use super::unsettled::Unsettled;
 use super::{Clock, Peer, ReceivedMessage, Sessions, Stop};
 use crate::Moment;
@@ -567,8 +567,17 @@ impl SessionDriver {
             {
                 return self.note_served();
             }
-            DisconnectReason::Session(CloseCause::Local(_)) if self.is_over_session_limit => cause::NO_ROOM,
-            _ => ended.word(),
+            DisconnectReason::Session(CloseCause::Local(_)) if self.is_over_session_limit => {
+                TurnAwayCause::SessionLimit
+            }
+            DisconnectReason::Session(CloseCause::Local(_)) => TurnAwayCause::Held,
+            DisconnectReason::Session(CloseCause::WrongServer { .. }) => TurnAwayCause::OtherQueueManager,
+            DisconnectReason::Session(CloseCause::Initialization(_) | CloseCause::AckTimeout { .. })
+            | DisconnectReason::PeerClosed(_)
+            | DisconnectReason::Io(_)
+            | DisconnectReason::SlowSender(_)
+            | DisconnectReason::Evicted => TurnAwayCause::Network,
+            DisconnectReason::Session(_) => TurnAwayCause::Protocol,
         };
         let dependencies = self.intake.dependencies();
         self.permit.sessions.turned_away.note(caller, cause, ended.to_string(), dependencies, self.clock.now());

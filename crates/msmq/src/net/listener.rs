@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use super::driver::{ConnectionRole, SessionDriver};
 use super::ports::{ListenError, open_port, open_tcp};
-use super::turned_away::Caller;
+use super::turned_away::{Caller, TurnAwayCause};
 use super::{Clock, LinkSettings, Peer, SessionHandler, Sessions, Stop};
 use crate::wire::Guid;
 
@@ -65,7 +65,7 @@ impl Listener {
                     Err(error) => {
                         tracing::warn!(event = "accept_failed", reason = %error, "a connection could not be accepted");
                         let reason = error.to_string();
-                        sessions.turned_away.note(Caller::UNKNOWN, "not-accepted", reason, Vec::new(), clock.now());
+                        sessions.turned_away.note(Caller::UNKNOWN, TurnAwayCause::NotAccepted, reason, Vec::new(), clock.now());
                         sessions.make_room();
                         clock.sleep(ACCEPT_PAUSE).await;
                     }

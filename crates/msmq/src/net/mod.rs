@@ -61,4 +61,4 @@ pub use session_handle::{SendRequest, SessionHandle};
 pub use sessions::{SessionLimits, SessionReport, SessionRole, Sessions};
 pub use stop::{Stop, StopSwitch};
 #[doc(hidden)]
-pub use turned_away::TurnedAway;
+pub use turned_away::{TurnAwayCause, TurnedAway};

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use tokio::net::UdpSocket;
 
-use super::counters::cause;
 use super::driver::NO_ROOM;
 use super::ports::{ListenError, canonical, open_udp};
-use super::turned_away::Caller;
+use super::turned_away::{Caller, TurnAwayCause};
 use super::{Clock, Sessions, Stop};
 use crate::wire::{Guid, Ping};
 
@@ -65,7 +64,13 @@ impl PingResponder {
                 // Such a machine never connects, so this is the only sign of it.
                 let caller =
                     Caller { address: canonical(from).ip(), machine: request.queue_manager, server: Guid::NULL };
-                sessions.turned_away.note(caller, cause::NO_ROOM, NO_ROOM.to_owned(), Vec::new(), clock.now());
+                sessions.turned_away.note(
+                    caller,
+                    TurnAwayCause::SessionLimit,
+                    NO_ROOM.to_owned(),
+                    Vec::new(),
+                    clock.now(),
+                );
             }
             let answer = request.response(own, is_refused).encode();
             if let Err(error) = self.socket.send_to(&answer, from).await {

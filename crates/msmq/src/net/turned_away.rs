@@ -27,6 +27,23 @@ impl Caller {
         Self { address: IpAddr::V4(Ipv4Addr::UNSPECIFIED), machine: Guid::NULL, server: Guid::NULL };
 }
 
+/// Why a queue manager was turned away. The failures of one class have the same remedy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TurnAwayCause {
+    /// The system has not passed the connection on, so address and GUID are unknown.
+    NotAccepted,
+    /// No more sessions are permitted.
+    SessionLimit,
+    /// This side has closed the session, because it could not take a message.
+    Held,
+    /// The peer has asked for another queue manager.
+    OtherQueueManager,
+    /// The connection broke or timed out.
+    Network,
+    /// The peer's packets break the protocol.
+    Protocol,
+}
+
 /// A queue manager that was refused a session, or whose sessions have failed before a message was settled.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -35,9 +52,8 @@ pub struct TurnedAway {
     pub address: IpAddr,
     /// The GUID that it claims.
     pub machine: Guid,
-    /// The cause of the last failure, as in [`SessionCounts::closes`](super::SessionCounts::closes). With `not-accepted`,
-    /// the system has not passed the connection on, so address and GUID are unknown.
-    pub cause: &'static str,
+    /// The cause of the last failure.
+    pub cause: TurnAwayCause,
     /// The last failure as a sentence, which may quote a packet.
     pub reason: String,
     /// The [dependencies](super::MessageHandler::dependencies) of the messages in the last attempt.
@@ -63,7 +79,7 @@ impl TurnedAwayTable {
     pub(super) fn note(
         &self,
         caller: Caller,
-        cause: &'static str,
+        cause: TurnAwayCause,
         reason: String,
         dependencies: Vec<u32>,
         now: Moment,
@@ -111,7 +127,7 @@ mod tests {
     #[test]
     fn no_flood_displaces_a_listed_machine_or_exceeds_the_limits() {
         let table = TurnedAwayTable::default();
-        let note = |caller| table.note(caller, "", String::new(), Vec::new(), Moment::default());
+        let note = |caller| table.note(caller, TurnAwayCause::Network, String::new(), Vec::new(), Moment::default());
         (1..=5000).for_each(|machine| note(caller(2, machine)));
         note(caller(1, 1));
         assert_eq!(attempts(&table).len(), MAX_PEERS_PER_ADDRESS + 1);
@@ -125,7 +141,7 @@ mod tests {
         let table = TurnedAwayTable::default();
         for (minutes, expected) in [(0, 1), (10, 2), (21, 1)] {
             let now = Moment::from_start(Duration::from_mins(minutes));
-            table.note(caller(1, 1), "", String::new(), Vec::new(), now);
+            table.note(caller(1, 1), TurnAwayCause::Network, String::new(), Vec::new(), now);
             assert_eq!(attempts(&table), [expected]);
         }
     }

@@ -34,8 +34,9 @@ impl Stream for Burst {
         if self.left == 0 {
             return Poll::Ready(None);
         }
-        let mut outcomes = ready!(self.settlement.poll_next_unpin(context))
-            .unwrap_or_else(|| vec![Err(DeliveryError::retry("the connector did not accept a message")); self.left]);
+        let mut outcomes = ready!(self.settlement.poll_next_unpin(context)).unwrap_or_else(|| {
+            vec![Err(DeliveryError::interrupted("the connector did not accept a message")); self.left]
+        });
         outcomes.truncate(self.left);
         let first = self.next;
         self.next += outcomes.len() as u64;
@@ -102,7 +103,7 @@ mod tests {
         let (first, second) = (push(&mut bursts, "abcd"), push(&mut bursts, "ef"));
         second.send(vec![Ok(())]).unwrap();
         assert_eq!(settled(&mut bursts), "");
-        first.send(vec![Ok(()), Err(DeliveryError::retry("nack")), Ok(())]).unwrap();
+        first.send(vec![Ok(()), Err(DeliveryError::interrupted("nack")), Ok(())]).unwrap();
         assert_eq!((settled(&mut bursts).as_str(), bursts.len()), ("aBc", 3));
         push(&mut bursts, "g").send(vec![Ok(())]).unwrap();
         first.send(vec![Ok(())]).unwrap();

@@ -147,14 +147,14 @@ impl Publisher {
     /// Publishes the unsettled packets. Returns the result of each, or an error if none was published.
     async fn publish(&mut self) -> Result<Vec<Result<(), DeliveryError>>, DeliveryError> {
         if let Some((_, reason)) = self.missing.as_ref().filter(|(until, _)| self.clock.now() < *until) {
-            return Err(DeliveryError::Refused { reason: reason.clone() });
+            return Err(DeliveryError::Refused(reason.clone()));
         }
         let mut outlet = self.take_outlet().await?;
         let burst = self.unsettled.iter().map(|undeliverable| wrapped(undeliverable, &self.address)).collect();
         let settlements = outlet.deliver(burst).await;
         let outcomes = join_all(settlements).await;
         // Any other outcome may have closed the channel.
-        if outcomes.iter().all(|outcome| matches!(outcome, Ok(()) | Err(DeliveryError::Unroutable { .. }))) {
+        if outcomes.iter().all(|outcome| matches!(outcome, Ok(()) | Err(DeliveryError::Unroutable(_)))) {
             self.outlet = Some(outlet);
         }
         Ok(outcomes)
@@ -168,10 +168,10 @@ impl Publisher {
         tokio::select! {
             biased;
             outlet = self.connector.outlet(self.options.clone()) => Ok(outlet),
-            _ = status.wait_for(|status| !status.is_connected()) => Err(DeliveryError::retry("the connection to the broker was lost")),
+            _ = status.wait_for(|status| !status.is_connected()) => Err(DeliveryError::interrupted("the connection to the broker was lost")),
             () = self.clock.sleep(TIMEOUT) => {
                 let why = self.connector.held_up(&self.options.route);
-                Err(DeliveryError::retry(why.as_deref().unwrap_or("timed out opening a channel to the broker")))
+                Err(why.map_or_else(|| DeliveryError::interrupted("timed out opening a channel to the broker"), DeliveryError::Retry))
             }
         }
     }
@@ -185,10 +185,10 @@ impl Publisher {
         let place = [BrokerEntity::Exchange(self.address.exchange.clone())];
         // If the broker does not answer, the publish error stays as it is.
         if let Ok(mut missing) = self.connector.missing(&place, TIMEOUT).await
-            && let Some(reason) = missing.pop()
-            && self.connector.fault(&reason).kind() != FaultKind::Connection
+            && let Some(fault) = missing.pop()
+            && fault.kind() != FaultKind::Connection
         {
-            self.missing = Some((self.clock.now() + MISSING_FOR, reason));
+            self.missing = Some((self.clock.now() + MISSING_FOR, fault.reveal().reason.clone()));
             // Reset the back-off: senders are waiting for the next outlet.
             self.connector.begin(&self.options.route);
         }
@@ -196,7 +196,7 @@ impl Publisher {
 }
 
 const fn is_transient(outcome: &Result<(), DeliveryError>) -> bool {
-    matches!(outcome, Err(DeliveryError::Retry { .. }))
+    matches!(outcome, Err(DeliveryError::Retry(_)))
 }
 
 /// Wraps the raw packet in a broker message that never expires.

@@ -19,10 +19,10 @@ impl ReplyAttempts {
     /// Records the outcome of an attempt, and makes it a refusal if it is the last.
     pub(super) fn record(&mut self, position: Position, outcome: &mut Result<(), DeliveryError>) {
         let attempts = self.0.remove(&position).unwrap_or(0) + 1;
-        let Err(DeliveryError::Retry { reason }) = outcome else { return };
+        let Err(error @ DeliveryError::Retry(_)) = outcome else { return };
         if attempts == MAX_ATTEMPTS {
-            let reason = format!("{MAX_ATTEMPTS} attempts failed, so the requester's queue may be full: {reason}");
-            *outcome = Err(DeliveryError::Refused { reason });
+            let reason = format!("{MAX_ATTEMPTS} attempts failed, so the requester's queue may be full: {error}");
+            *outcome = Err(DeliveryError::Refused(reason));
             return;
         }
         if self.0.len() == MAX_COUNTED {

@@ -382,20 +382,6 @@ pub struct ConnectorStatus {
     pub reconnects: u64,
 }
 
-impl ConnectorStatus {
-    /// Converts the status that a connector reports.
-    pub fn new(name: &str, status: &connector_api::Status) -> Self {
-        use connector_api::Status;
-        let (state, peer, reason, attempt) = match status {
-            Status::Connecting { attempt, reason } => ("connecting", None, reason.clone(), *attempt),
-            Status::Up { peer } => ("up", Some(peer.clone()), None, 0),
-            Status::Blocked { peer, reason } => ("blocked", Some(peer.clone()), Some(reason.clone()), 0),
-            Status::Closed => ("closed", None, None, 0),
-        };
-        Self { name: name.to_owned(), state: state.to_owned(), peer, reason, attempt, ..Self::default() }
-    }
-}
-
 /// The status of a route from a broker to MSMQ.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ReturnRouteStatus {

@@ -73,12 +73,12 @@ impl BridgeView {
         let (state, fault) = self.services.states.with_fault(name);
         let held_up = match status {
             Some(Status::Up { .. }) => {
-                let fault = active.connectors.get(connector).and_then(|it| Some(it.fault(&it.held_up(name)?)));
+                let fault = active.connectors.get(connector).and_then(|it| it.held_up(name));
                 fault.map(|fault| (Obstacle::Forwarding, about_addresses(fault, publishing)))
             }
-            Some(Status::Blocked { reason, .. }) => {
+            Some(status @ Status::Blocked { .. }) => {
                 let context = format!("the broker of connector {connector} is blocking publishers");
-                Some((Obstacle::Connector, active.fault_of(connector, &reason).within(&context)))
+                active.fault_of(connector, &status).map(|fault| (Obstacle::Connector, fault.within(&context)))
             }
             _ => Some((
                 Obstacle::Connector,

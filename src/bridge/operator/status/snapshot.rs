@@ -189,13 +189,21 @@ impl BridgeView {
         connections.sort_by_key(|(name, _)| *name);
         let statuses = connections.iter().map(|(name, status)| {
             let states: Vec<_> = [active.outlet(name), active.inlet(name)].into_iter().flatten().collect();
-            let status = ConnectorStatus::new(name, status);
+            let (state, peer, attempt) = match status {
+                connector_api::Status::Connecting { attempt, .. } => ("connecting", None, *attempt),
+                connector_api::Status::Up { peer } => ("up", Some(peer.clone()), 0),
+                connector_api::Status::Blocked { peer, .. } => ("blocked", Some(peer.clone()), 0),
+                connector_api::Status::Closed => ("closed", None, 0),
+            };
             ConnectorStatus {
-                reason: status.reason.as_ref().map(|it| audience.describe(&active.fault_of(name, it)).reason.clone()),
+                name: (*name).to_owned(),
+                state: state.to_owned(),
+                peer,
+                reason: active.fault_of(name, status).map(|fault| audience.describe(&fault).reason.clone()),
+                attempt,
                 is_up: states.iter().all(connector_api::Status::is_connected),
                 is_blocked: states.iter().any(|status| matches!(status, connector_api::Status::Blocked { .. })),
                 reconnects: self.reconnects.of(name),
-                ..status
             }
         });
         statuses.collect()

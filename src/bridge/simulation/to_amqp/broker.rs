@@ -43,16 +43,16 @@ impl Broker {
         audit: &mut Audit,
     ) -> Result<(), DeliveryError> {
         match (audit.messages[id].flaw, self.condition) {
-            (Some(InjectedFailure::Refused), _) => return Err(DeliveryError::Refused { reason: "too large".into() }),
+            (Some(InjectedFailure::Refused), _) => return Err(DeliveryError::Refused("too large".into())),
             (Some(InjectedFailure::Unroutable | InjectedFailure::UnboundKey), _) | (_, Condition::Unbound) => {
-                return Err(DeliveryError::Unroutable { reason: "NO_ROUTE".into() });
+                return Err(DeliveryError::Unroutable(connector_api::Fault::unclassified("NO_ROUTE")));
             }
             _ => self.sibling_copies += 1,
         }
         if self.condition == Condition::Full || self.condition == Condition::NearlyFull && random.one_in(8) {
-            return Err(DeliveryError::retry("negative confirm"));
+            return Err(DeliveryError::interrupted("negative confirm"));
         }
         audit.delivered(id, now);
-        if self.condition == Condition::Silent { Err(DeliveryError::retry("confirm timeout")) } else { Ok(()) }
+        if self.condition == Condition::Silent { Err(DeliveryError::interrupted("confirm timeout")) } else { Ok(()) }
     }
 }

@@ -163,7 +163,7 @@ impl Node {
             self.outlet = Outlet::Broken;
         }
         for publish in &mut self.channel {
-            publish.answer = Some(Err(DeliveryError::retry("connection lost")));
+            publish.answer = Some(Err(DeliveryError::interrupted("connection lost")));
         }
     }
 
@@ -262,7 +262,7 @@ impl Node {
         let mut answers = Vec::new();
         while let Some(publish) = self.channel.pop_front_if(|it| it.answer.is_some() && it.due <= env.now) {
             let answer = publish.answer.unwrap();
-            if matches!(answer, Err(DeliveryError::Retry { .. })) {
+            if matches!(answer, Err(DeliveryError::Retry(_))) {
                 self.attempts.failed += 1;
             }
             answers.push((publish.position, publish.position, answer));
@@ -402,7 +402,7 @@ impl Node {
         self.check_is_idle(position);
         assert!(message.is_repeat || !self.rows[&position].has_copy, "an unmarked repeat");
         assert!(self.channel.len() < self.settings.max_in_flight, "the window is exceeded");
-        let answer = (self.outlet != Outlet::Open).then(|| Err(DeliveryError::retry("channel closed")));
+        let answer = (self.outlet != Outlet::Open).then(|| Err(DeliveryError::interrupted("channel closed")));
         self.channel.push_back(Publish { position, due: env.within(40), answer });
         self.machine.handle(env.now, Event::Published(position, SIZE));
     }

@@ -8,9 +8,9 @@ pub(crate) mod gate;
 pub(crate) mod sharing;
 pub(crate) mod task;
 
-use connector_api::{Connector, Fault};
+use connector_api::{Fault, InletError};
 
-/// Returns the fault behind an error of an inlet or a ledger, whose addresses come from the configuration.
-fn broker_fault(connector: &dyn Connector, error: &dyn std::error::Error) -> Fault {
-    connector.fault(&error.to_string()).without_content()
+/// Returns the fault of an inlet or a ledger. Their addresses come from the configuration, so it quotes no message.
+fn broker_fault(InletError(fault): &InletError) -> Fault {
+    fault.clone().without_content()
 }

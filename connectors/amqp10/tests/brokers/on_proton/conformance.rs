@@ -1,6 +1,6 @@
 //! The conformance kit on every profile.
 
-use connector_amqp10::Options;
+use connector_amqp10::Settings;
 use serde_json::json;
 use testkit::{BrokerProfile, ProtonBroker};
 
@@ -88,7 +88,9 @@ impl Broker for Profiled {
         if self.profile == BrokerProfile::ServiceBus { 250_000 } else { 700_000 }
     }
 
-    fn options(&self) -> Options {
-        if self.uses_tokens { TestTokens::new(3_600_000).options() } else { Options::default() }
+    fn configure(&self, settings: &mut Settings) {
+        if self.uses_tokens {
+            settings.tokens = Some(TestTokens::new(3_600_000));
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Links reach the kind of node that the route means, and no check creates one.
 
-use connector_amqp10::{BrokerKind, Options};
+use connector_amqp10::BrokerKind;
 use connector_api::conformance::numbered;
 use connector_api::{BrokerEntity, Connector};
 use futures_util::future::join_all;
@@ -116,9 +116,8 @@ async fn a_check_that_would_create_a_queue_is_left_out() {
 #[tokio::test]
 async fn the_setting_overrides_the_detected_dialect() {
     let broker = broker(Artemis);
-    let mut options = Options::default();
-    options.dialect = Some(BrokerKind::Standard);
-    send(&make_with(config(&broker.uri()), options), "new", 0..1).await;
+    send(&make_with(config(&broker.uri()), |settings| settings.dialect = Some(BrokerKind::Standard)), "new", 0..1)
+        .await;
     assert_eq!(broker.state().unwrap()["discarded"], 1);
 }
 

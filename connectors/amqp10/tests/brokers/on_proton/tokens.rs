@@ -3,9 +3,9 @@
 use std::future::ready;
 use std::sync::{Arc, Mutex};
 
-use connector_amqp10::{AccessToken, Amqp10Connector, Options, TokenSource};
+use connector_amqp10::{AccessToken, Amqp10Connector, TokenSource};
 use connector_api::conformance::numbered;
-use connector_api::{Connector, DeliveryError, Secret};
+use connector_api::{Connector, DeliveryError, Fault, Secret};
 use futures_util::future::{BoxFuture, join_all};
 use serde_json::{Value, json};
 use testkit::{BrokerProfile, ProtonBroker};
@@ -27,23 +27,19 @@ impl TestTokens {
         Arc::new(Self { next: Mutex::new(Ok(TOKEN)), lifetime_ms })
     }
 
-    pub(super) fn options(self: &Arc<Self>) -> Options {
-        let mut options = Options::default();
-        options.tokens = Some(self.clone());
-        options
-    }
-
     fn set(&self, next: Result<&'static str, &'static str>) {
         *self.next.lock().unwrap() = next;
     }
 
     fn connector(self: &Arc<Self>, broker: &ProtonBroker) -> Amqp10Connector {
-        make_with(config(&format!("amqp://127.0.0.1:{}", broker.port())), self.options())
+        make_with(config(&format!("amqp://127.0.0.1:{}", broker.port())), |settings| {
+            settings.tokens = Some(self.clone())
+        })
     }
 }
 
 impl TokenSource for TestTokens {
-    fn token(&self) -> BoxFuture<'_, Result<AccessToken, String>> {
+    fn token(&self) -> BoxFuture<'_, Result<AccessToken, Fault>> {
         let token = |text| AccessToken::jwt(Secret::new(text), now() + self.lifetime_ms);
         Box::pin(ready(self.next.lock().unwrap().map(token).map_err(str::to_owned)))
     }
@@ -83,7 +79,7 @@ async fn a_missing_or_refused_token_is_retried_and_not_shown() {
     let tokens = TestTokens::new(3_600_000);
     let connector = tokens.connector(&broker);
     let refused = deliver(&connector, vec![numbered(&at("q"), 0)]).await;
-    assert!(matches!(refused[0], Err(DeliveryError::Retry { .. })), "{refused:?}");
+    assert!(matches!(refused[0], Err(DeliveryError::Retry(_))), "{refused:?}");
     let said = (
         refused,
         inlet(&connector, "q").await.receive().await.err(),

@@ -110,20 +110,13 @@ impl<'a> ForwarderDriver<'a> {
     }
 
     fn fault_of(&self, error: &DeliveryError) -> Fault {
-        let (DeliveryError::Retry { reason }
-        | DeliveryError::Unroutable { reason }
-        | DeliveryError::Refused { reason }) = error;
-        let mut fault = about_addresses(self.connector.fault(reason), [&self.route.config]);
-        if let DeliveryError::Unroutable { .. } = error {
-            fault = fault.edit(|it| it.reason = DeliveryError::Unroutable { reason: it.reason.clone() }.to_string());
-        }
-        fault
+        about_addresses(error.fault(), [&self.route.config])
     }
 
     /// Names the message whose routing key holds up the route, and the command that sets it aside.
     fn with_way_out(&self, fault: Fault, error: &DeliveryError) -> Fault {
         let is_its_key =
-            matches!(error, DeliveryError::Unroutable { .. }) && self.route.config.to.routing_key.depends_on_message();
+            matches!(error, DeliveryError::Unroutable(_)) && self.route.config.to.routing_key.depends_on_message();
         let Some(id) = self.last_retried.filter(|_| is_its_key) else { return fault };
         let failed = self.route.sub_queue(FailureDestination::FAILED);
         let command = self.services.replay.to_set_aside(&self.route.queue_name, &failed, id);
@@ -217,7 +210,7 @@ impl<'a> ForwarderDriver<'a> {
             self.on_diverted(diverted).await;
         }
         let answer = |(ticket, outcome): (PublishTicket, _)| {
-            if let Err(DeliveryError::Unroutable { .. }) = outcome {
+            if let Err(DeliveryError::Unroutable(_)) = outcome {
                 self.route.counters.returned();
             }
             (ticket.position, ticket, outcome)
@@ -239,7 +232,7 @@ impl<'a> ForwarderDriver<'a> {
                     set_aside_handler.note_dead_letter(&undeliverable, &format!("exchange:{exchange}"), None);
                     self.handle(Event::Finished(position, SetAsideOutcome::Diverted));
                 }
-                Err(error @ DeliveryError::Retry { .. }) => {
+                Err(error @ DeliveryError::Retry(_)) => {
                     self.route.counters.retried();
                     let fault =
                         self.fault_of(&error).within(&format!("exchange {exchange:?} did not accept a failed message"));
@@ -344,8 +337,8 @@ impl<'a> ForwarderDriver<'a> {
 
     fn refusal(&self, ticket: PublishTicket, error: &DeliveryError) -> (UndeliverableMessage, &'a FailureDestination) {
         let (class, place) = match (error, &self.route.config.unroutable) {
-            (DeliveryError::Unroutable { .. }, Unroutable::SetAside(place)) => (MessageClass::NACK_BAD_DST_Q, place),
-            (DeliveryError::Unroutable { .. }, _) => (MessageClass::NACK_BAD_DST_Q, &self.route.config.refused),
+            (DeliveryError::Unroutable(_), Unroutable::SetAside(place)) => (MessageClass::NACK_BAD_DST_Q, place),
+            (DeliveryError::Unroutable(_), _) => (MessageClass::NACK_BAD_DST_Q, &self.route.config.refused),
             _ => (MessageClass::NACK_RECEIVE_REJECTED, &self.route.config.refused),
         };
         (ticket.undeliverable(class, error.to_string()), place)

@@ -438,22 +438,22 @@ impl<M, T> ForwarderMachine<M, T> {
                     self.start_removal(now, position);
                     confirmed.push(ticket);
                 }
-                (Err(DeliveryError::Unroutable { .. }), OnUnroutable::Drop) => {
+                (Err(DeliveryError::Unroutable(_)), OnUnroutable::Drop) => {
                     self.start_removal(now, position);
                     dropped.push(ticket);
                 }
                 // The message stays active: if it cannot be set aside it is retried, and must not be overtaken.
-                (Err(error @ DeliveryError::Refused { .. }), _)
-                | (Err(error @ DeliveryError::Unroutable { .. }), OnUnroutable::SetAside) => {
+                (Err(error @ DeliveryError::Refused(_)), _)
+                | (Err(error @ DeliveryError::Unroutable(_)), OnUnroutable::SetAside) => {
                     refused.push((ticket, error));
                 }
-                (Err(error @ DeliveryError::Unroutable { .. }), OnUnroutable::RetryUntilOthersPass)
+                (Err(error @ DeliveryError::Unroutable(_)), OnUnroutable::RetryUntilOthersPass)
                     if self.unbound.on_returned(now, position, self.phase == Phase::Forwarding) =>
                 {
                     refused.push((ticket, error));
                 }
                 (Err(error), _) => {
-                    if matches!(error, DeliveryError::Retry { .. }) {
+                    if matches!(error, DeliveryError::Retry(_)) {
                         self.unbound.end_round();
                         self.in_doubt.insert(position);
                     }

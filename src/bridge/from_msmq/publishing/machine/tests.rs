@@ -129,8 +129,8 @@ fn after_a_nack_the_window_drains_and_reopens_from_one_message() {
     let mut it = Fixture::forwarding(SETTINGS);
     it.read([plain(1), plain(2)]);
     assert!(
-        it.answer(1, Err(DeliveryError::retry("full")))
-            .contains(&Action::ReportFailing(RouteFailure::Broker(DeliveryError::retry("full"))))
+        it.answer(1, Err(DeliveryError::interrupted("full")))
+            .contains(&Action::ReportFailing(RouteFailure::Broker(DeliveryError::interrupted("full"))))
     );
     assert_eq!(it.machine.deadline(), None);
     assert_eq!(it.answer(2, Ok(())), [Action::Remove(vec![2])]);
@@ -147,7 +147,7 @@ fn after_a_nack_the_window_drains_and_reopens_from_one_message() {
 
 #[test]
 fn an_unroutable_message_is_handled_as_configured() {
-    let error = || DeliveryError::Unroutable { reason: "NO_ROUTE".into() };
+    let error = || DeliveryError::Unroutable(connector_api::Fault::unclassified("NO_ROUTE"));
     for (unroutable, expected) in [
         (OnUnroutable::Retry, Action::ReportRetry(1, error())),
         (OnUnroutable::SetAside, Action::SetAside(vec![(1, error())])),

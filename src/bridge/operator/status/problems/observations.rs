@@ -14,7 +14,7 @@ use super::stalls::Stalls;
 use crate::bridge::operator::queue_admin::{FailureGroup, QueueKind};
 use crate::bridge::operator::status::BridgeView;
 use crate::bridge::operator::status::brokers::BrokerReview;
-use crate::bridge::operator::status::report::{ConnectorStatus, DirectoryStatus, QueueStatus};
+use crate::bridge::operator::status::report::{DirectoryStatus, QueueStatus};
 use crate::bridge::operator::status::route_health::{Obstacle, RouteHealth};
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::return_entry::routes_to;
@@ -324,20 +324,11 @@ fn connector_faults(active: &ActiveRoutes) -> Vec<ConnectorFault> {
         let connections = [active.outlet(name), active.inlet(name)].into_iter().flatten();
         let down = connections.filter(|status| !matches!(status, Status::Up { .. }));
         // Of two connections, the one that knows why it is down.
-        let status = down.map(|status| ConnectorStatus::new(name, &status)).min_by_key(|down| down.reason.is_none())?;
-        Some(ConnectorFault::of(&status, |reason| active.fault_of(name, reason)))
+        let status = down.min_by_key(|down| down.fault().is_none())?;
+        let (is_blocked, fault) = (matches!(status, Status::Blocked { .. }), active.fault_of(name, &status));
+        Some(ConnectorFault { name: name.clone(), is_blocked, fault })
     };
     active.connectors.keys().filter_map(fault).collect()
-}
-
-impl ConnectorFault {
-    pub(super) fn of(status: &ConnectorStatus, fault: impl FnOnce(&str) -> Fault) -> Self {
-        Self {
-            name: status.name.clone(),
-            is_blocked: status.state == "blocked",
-            fault: status.reason.as_deref().map(fault),
-        }
-    }
 }
 
 /// `advice` has the cause and the remedy, if the directory knows them.

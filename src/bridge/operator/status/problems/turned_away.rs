@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use msmq::net::TurnedAway;
+use msmq::net::{TurnAwayCause, TurnedAway};
 
 use super::observations::{Observations, RouteFault, WaitingPlace};
 use super::{Audience, Problem};
@@ -22,33 +22,6 @@ const PERSISTENCE_OF_UNKNOWN: (u32, Duration) = (15, Duration::from_mins(15));
 
 const MAX_NAMED: usize = 3;
 
-/// The classes of failures that have one remedy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Failure {
-    NotAccepted,
-    SessionLimit,
-    /// The bridge has closed the session, because it could not take a message.
-    Held,
-    OtherQueueManager,
-    Network,
-    Protocol,
-}
-
-impl Failure {
-    fn of(peer: &TurnedAway) -> Self {
-        match peer.cause {
-            "not-accepted" => Self::NotAccepted,
-            "no-room" => Self::SessionLimit,
-            "local" => Self::Held,
-            "wrong-server" => Self::OtherQueueManager,
-            "peer-closed" | "connection-lost" | "slow-sender" | "handshake-timeout" | "ack-timeout" | "evicted" => {
-                Self::Network
-            }
-            _ => Self::Protocol,
-        }
-    }
-}
-
 impl BridgeView {
     /// Returns the machines that need attention. `seen` has the other problems.
     pub(super) fn turned_away(&self, seen: &Observations) -> Vec<TurnedAway> {
@@ -65,17 +38,18 @@ impl BridgeView {
         let failed: HashSet<_> = failed.map(Dependency::number).collect();
         let mut reported = Vec::new();
         self.sessions.retain_turned_away(|peer| {
-            let failure = Failure::of(peer);
+            let failure = peer.cause;
             // All senders need the store.
             let is_held = seen.store.is_some() || peer.dependencies.iter().any(|it| failed.contains(it));
             // The time of another problem does not count, because the sender needs a moment to recover from it.
-            let is_explained = is_held && matches!(failure, Failure::Held | Failure::Network);
+            let is_explained = is_held && matches!(failure, TurnAwayCause::Held | TurnAwayCause::Network);
             // The bridge has reached itself, which its destination reports.
             if is_explained || peer.machine == self.guid {
                 return false;
             }
             let is_known = self.internal.acknowledger.return_addresses.ip_of(peer.machine) == Some(peer.address);
-            let is_sender = is_known || matches!(failure, Failure::NotAccepted | Failure::SessionLimit | Failure::Held);
+            let is_sender = is_known
+                || matches!(failure, TurnAwayCause::NotAccepted | TurnAwayCause::SessionLimit | TurnAwayCause::Held);
             let (attempts, span) = if is_sender { PERSISTENCE } else { PERSISTENCE_OF_UNKNOWN };
             let persists = peer.attempts >= attempts && peer.last.saturating_since(peer.first) >= span;
             let applies = seen.now.saturating_since(peer.last) < if persists { RECENT } else { TurnedAway::MAX_PAUSE };
@@ -90,39 +64,39 @@ impl BridgeView {
 pub(super) fn problems(seen: &Observations) -> impl Iterator<Item = Problem> {
     let mut by_failure = BTreeMap::<_, Vec<_>>::new();
     for peer in &seen.turned_away {
-        by_failure.entry(Failure::of(peer)).or_default().push(peer);
+        by_failure.entry(peer.cause).or_default().push(peer);
     }
     by_failure.into_iter().filter_map(|(failure, peers)| problem(failure, &peers, seen.audience))
 }
 
-fn problem(failure: Failure, peers: &[&TurnedAway], audience: Audience) -> Option<Problem> {
+fn problem(failure: TurnAwayCause, peers: &[&TurnedAway], audience: Audience) -> Option<Problem> {
     let first = peers.first()?;
     let (cause, remedy) = match failure {
-        Failure::NotAccepted => (
+        TurnAwayCause::NotAccepted => (
             "the bridge cannot accept connections",
             "raise LimitNOFILE= in the systemd unit and restart the bridge, or free files and memory on its machine",
         ),
-        Failure::SessionLimit => (
+        TurnAwayCause::SessionLimit => (
             "more machines send than queue_manager.max_sessions permits",
             "raise that key, and also the limit of open files if the log has sessions_limited; then restart the bridge",
         ),
-        Failure::Held => (
+        TurnAwayCause::Held => (
             "the bridge cannot take a sender's next message",
             "correct that cause, or raise the quota that it names; message_held in the log has the route",
         ),
-        Failure::OtherQueueManager => explain_refusal("other-queue-manager")?,
-        Failure::Network => (
+        TurnAwayCause::OtherQueueManager => explain_refusal("other-queue-manager")?,
+        TurnAwayCause::Network => (
             "a sender's connections break before a message has arrived",
             "check the firewalls and proxies on the way; for large messages on a slow line, raise \
              queue_manager.slow_sender_timeout and restart the bridge",
         ),
-        Failure::Protocol => (
+        TurnAwayCause::Protocol => (
             "a sender's packets break the protocol as the bridge reads it",
             "capture its traffic, run mqbridge decode --report on the capture, and attach the result to a bug report",
         ),
     };
     // The reason can quote a packet.
-    let has_detail = audience == Audience::Operator && failure != Failure::SessionLimit;
+    let has_detail = audience == Audience::Operator && failure != TurnAwayCause::SessionLimit;
     let cause = if has_detail { format!("{cause} ({})", first.reason) } else { cause.to_owned() };
     let effect = format!("the messages of {} wait on the sending side, where they can expire", machines(peers));
     let mut problem = Problem::new("refused", &cause, &effect, remedy).identified_by(&[&format!("{failure:?}")]);

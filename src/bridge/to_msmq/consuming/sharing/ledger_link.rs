@@ -221,8 +221,7 @@ impl LedgerClient {
         let name = &self.name;
         let route = &self.route.config.name;
         let reader = self.connector.stream_tail(route, name).await;
-        let reader =
-            reader.map_err(|error| crate::config::unopened_ledger(name, broker_fault(&*self.connector, &error)))?;
+        let reader = reader.map_err(|error| crate::config::unopened_ledger(name, broker_fault(&error)))?;
         let outlet = self.connector.outlet(OutletOptions { route: route.clone(), max_in_flight: 8 }).await;
         let destination = self.connections.wait_until_reachable(destination, |fault| self.fail(fault)).await;
         self.machines.add(destination);
@@ -269,7 +268,7 @@ impl LedgerClient {
                 Some(confirm) = confirms.next() => {
                     confirm.map_err(|error| {
                         // The connector's remedies are for the address of a route.
-                        let fault = Fault::plain(broker_fault(&*self.connector, &error).kind(), error.to_string());
+                        let fault = Fault::plain(error.fault().kind(), error.to_string());
                         fault.within(&format!("cannot write to the shared ledger {:?}", self.name))
                     })?;
                 }
@@ -279,7 +278,7 @@ impl LedgerClient {
     }
 
     fn unreadable(&self, error: &InletError) -> Fault {
-        broker_fault(&*self.connector, error).within(&format!("cannot read the shared ledger {:?}", self.name))
+        broker_fault(error).within(&format!("cannot read the shared ledger {:?}", self.name))
     }
 
     fn fail(&self, fault: Fault) {

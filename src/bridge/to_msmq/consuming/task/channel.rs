@@ -340,7 +340,7 @@ impl<'a> Channel<'a> {
         let task = self.task;
         let delivery = match received {
             Ok(delivery) => delivery,
-            Err(error) => return self.on_inlet_failed(broker_fault(&*task.connector, &error)),
+            Err(error) => return self.on_inlet_failed(broker_fault(&error)),
         };
         // An inlet with a backlog never suspends, which would starve the sender of a new outgoing queue.
         fairness::charge(delivery.message.body.len()).await;
