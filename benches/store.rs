@@ -15,7 +15,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use mqbridge::store::{NewMessage, QueueId, Reader, Store, StoreOptions};
+use mqbridge::internals::store::{NewMessage, QueueId, Reader, Store, StoreOptions};
 use msmq::wire::{Guid, MessageId};
 
 const KIB: usize = 1024;
@@ -105,11 +105,11 @@ struct Figures {
     commits_per_thousand: f64,
 }
 
-fn print(what: &str, batch: usize, figures: &Figures, kib: Option<f64>) {
+fn print(what: &str, batch: usize, stats: &Figures, kib: Option<f64>) {
     let kib = kib.map_or(String::new(), |kib| format!("{kib:.2}"));
     println!(
         "{:<36} {:>6} {:>12.0} {:>12.2} {:>12.1} {:>10}",
-        what, batch, figures.per_second, figures.cpu_per_message, figures.commits_per_thousand, kib
+        what, batch, stats.per_second, stats.cpu_per_message, stats.commits_per_thousand, kib
     );
 }
 

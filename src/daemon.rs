@@ -114,12 +114,12 @@ pub(crate) const RESTORING: &str = "restoring";
 pub(crate) const DIRECTORY_SEEN: &str = "directory.seen";
 
 /// Returns the store options for a configuration.
-pub const fn store_options(config: &Config) -> StoreOptions {
+pub(crate) const fn store_options(config: &Config) -> StoreOptions {
     StoreOptions { quota: config.store.quota, history_lifetime: HISTORY_LIFETIME, history_rows: HISTORY_ROWS }
 }
 
 /// Disables core dumps and debugging by non-root users, to protect the private keys in memory.
-pub fn shield_memory() -> io::Result<()> {
+pub(crate) fn shield_memory() -> io::Result<()> {
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     rlimit::setrlimit(rlimit::Resource::CORE, 0, 0)
 }
@@ -151,14 +151,14 @@ pub(crate) fn require_finished_restore(state_dir: &Path) -> Result<(), DaemonErr
 
 /// The daemon process before it has read its configuration. It already catches SIGHUP, so an early one is deferred
 /// instead of ending the process.
-pub struct Process {
+pub(crate) struct Process {
     runtime: Runtime,
     hangup: Signal,
 }
 
 impl Process {
     /// Starts the runtime and installs the SIGHUP handler. Call it before any slow work.
-    pub fn begin() -> Result<Self, DaemonError> {
+    pub(crate) fn begin() -> Result<Self, DaemonError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .thread_name("mqbridge")
@@ -171,18 +171,23 @@ impl Process {
     }
 
     /// Runs a bridge until SIGTERM or SIGINT.
-    pub fn run(self, config: Config, log: &LogHandle) -> Result<(), DaemonError> {
+    pub(crate) fn run(self, config: Config, log: &LogHandle) -> Result<(), DaemonError> {
         let Self { runtime, hangup } = self;
         log.apply(&config);
-        let places = places(config.queue_manager.max_sessions);
-        let result = runtime.block_on(serve(config, places, hangup, log));
+        let session_limits = session_limits(config.queue_manager.max_sessions);
+        let result = runtime.block_on(serve(config, session_limits, hangup, log));
         // A pending DNS lookup must not delay the exit.
         runtime.shutdown_timeout(Duration::from_secs(2));
         result
     }
 }
 
-async fn serve(config: Config, places: SessionLimits, hangup: Signal, log: &LogHandle) -> Result<(), DaemonError> {
+async fn serve(
+    config: Config,
+    session_limits: SessionLimits,
+    hangup: Signal,
+    log: &LogHandle,
+) -> Result<(), DaemonError> {
     let mut signals = Signals::listen()?;
     let service = SystemdNotifier::of_environment();
     let manager = &config.queue_manager;
@@ -218,18 +223,18 @@ async fn serve(config: Config, places: SessionLimits, hangup: Signal, log: &LogH
         directory,
         keyring,
         credentials,
-        places,
+        session_limits,
         clock,
         chance: rand::random::<f64>,
     };
     let mut bridge = Bridge::start(parts).await?;
-    bridge.refit().counters().set_lost_state(lost);
+    bridge.reloader().counters().set_lost_state(lost);
     let reload = ReloadTask {
         in_force,
         directory: known,
         keys: source,
         slots: bridge.keys(),
-        refit: bridge.refit(),
+        reloader: bridge.reloader(),
         view: bridge.view(),
         log: log.clone(),
         service: service.clone(),
@@ -239,8 +244,8 @@ async fn serve(config: Config, places: SessionLimits, hangup: Signal, log: &LogH
     let (reload_asked, requests) = mpsc::channel(RELOADS_WAITING);
     let mut reloading = JoinSet::new();
     reloading.spawn(reload.run(hangup, requests));
-    let desk = ControlHandler::new(Arc::clone(&view), reload_asked, log.clone());
-    around.spawn(control.run(desk, stop.clone()));
+    let handler = ControlHandler::new(Arc::clone(&view), reload_asked, log.clone());
+    around.spawn(control.run(handler, stop.clone()));
     if let Some((http, options)) = http {
         tracing::info!(event = "listening", address = %http.address(), protocol = "http", "listening for health checks and monitors");
         let page = options.map(|options| Arc::new(Page::new(Arc::clone(&view), clock, options)));
@@ -346,7 +351,7 @@ fn listen(kind: SignalKind) -> Result<Signal, DaemonError> {
 }
 
 /// Raises the open file limit to its maximum, and returns connection limits that fit within it.
-fn places(max_sessions: usize) -> SessionLimits {
+fn session_limits(max_sessions: usize) -> SessionLimits {
     let raised = rlimit::increase_nofile_limit(u64::MAX);
     let limit = raised.or_else(|error| {
         tracing::debug!(event = "file_limit", reason = %error, "cannot raise the limit of open files");
@@ -354,16 +359,16 @@ fn places(max_sessions: usize) -> SessionLimits {
     });
     // If the limit is unknown, reaching it is logged when `accept` fails.
     let Ok(limit) = limit else { return SessionLimits::new(max_sessions) };
-    let places = SessionLimits::within(max_sessions, limit);
-    if places.open < max_sessions {
+    let session_limits = SessionLimits::within(max_sessions, limit);
+    if session_limits.open < max_sessions {
         tracing::warn!(
             event = "sessions_limited",
             limit,
             max_sessions,
-            sessions = places.open,
+            sessions = session_limits.open,
             "the limit of open files allows fewer sessions than queue_manager.max_sessions: raise it with LimitNOFILE= in \
              the systemd unit or with ulimit -n, or lower max_sessions"
         );
     }
-    places
+    session_limits
 }

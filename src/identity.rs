@@ -19,24 +19,23 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-pub use card::{FormerKeyCard, IdentityCard, PublicKeyCard};
+pub(crate) use card::{FormerKeyCard, IdentityCard, PublicKeyCard};
 use certificate::CERTIFICATE_FILE;
 use files::{create_once, remove_leftovers, sync_directory};
-pub use inspection::inspect_state;
+pub(crate) use inspection::inspect_state;
 use jiff::Timestamp;
 pub(crate) use modes::{configured_keys, repair_modes};
 use msmq::wire::Guid;
-pub use private_keys::{FormerKey, PrivateKeys, PublishedKey};
+pub(crate) use private_keys::{FormerKey, PrivateKeys, PublishedKey};
 use rand::CryptoRng;
-pub(crate) use rotation::LastCopy;
-pub use rotation::{FormerKeySelector, KeyLock, RetiredKey, RotationError, RotationResult, new_key_file};
+pub(crate) use rotation::{FormerKeySelector, KeyLock, LastCopy, RotationError, new_key_file};
 use serde::{Deserialize, Serialize};
 
 use crate::config::reading::files::{MAX_FILE_SIZE, read_any};
 use crate::security::{KeyError, Keyring, PrivateKey, Provider};
 
 /// Name of the file in the state directory that holds the GUID.
-pub const IDENTITY_FILE: &str = "identity";
+pub(crate) const IDENTITY_FILE: &str = "identity";
 /// Name of the key file in the state directory, used if the configuration names none.
 const KEY_FILE: &str = "qm.pem";
 /// The identity file format that this program writes, and the latest that it reads.

@@ -1,37 +1,29 @@
 //! mqbridge: an MSMQ queue manager for Linux that bridges to RabbitMQ.
 //!
-//! | Module | Responsibility |
-//! | --- | --- |
-//! | [`security`] | signatures, encryption and access lists |
-//! | [`directory`] | users, machines and queues, from a file or Active Directory |
-//! | [`identity`] | this queue manager's GUID, keys and certificate |
-//! | [`store`] | the durable queues |
-//! | [`bridge`] | admission, translation and forwarding in both directions |
-//! | [`config`] | reading and validating the configuration |
-//! | [`telemetry`] | log and counters |
-//! | [`admin`] | control socket, metrics and status page |
-//! | [`daemon`] | the process: startup, signals and reload |
-//! | [`commands`] | the command line |
+//! This crate is the program, and has no API besides [`main`]. ARCHITECTURE.md describes its modules. To speak MSMQ from
+//! a program of your own, use the crate [`msmq`].
 
 // The harness names this crate as the integration tests do.
 #[cfg(test)]
 extern crate self as mqbridge;
 
-pub mod admin;
-pub mod bridge;
-pub mod commands;
-pub mod config;
-pub mod daemon;
-pub mod directory;
+mod admin;
+mod bridge;
+mod commands;
+mod config;
+mod daemon;
+mod directory;
 mod features;
 #[cfg(test)]
 #[path = "../tests/harness/mod.rs"]
 mod harness;
-pub mod identity;
+mod identity;
+#[doc(hidden)]
+pub mod internals;
 mod protected_packet;
-pub mod security;
-pub mod store;
-pub mod telemetry;
+mod security;
+mod store;
+mod telemetry;
 mod version;
 
 pub use commands::main;

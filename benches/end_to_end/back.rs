@@ -11,11 +11,11 @@ use lapin::{BasicProperties, Confirmation};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 
 use super::daemon::Bridge;
-use super::figures::{Cells, Figures, Table, measure, own_cpu};
 use super::flow::Flow;
 use super::program::Program;
 use super::publisher::publish;
 use super::queues::{Queue, channel};
+use super::stats::{Cells, Stats, Table, measure, own_cpu};
 use super::{BODY, BURST, TIMEOUT, WINDOW_BYTES, text};
 use crate::harness::vectors::key;
 
@@ -57,7 +57,7 @@ pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mu
     }
 }
 
-async fn relay_row(queue: &Queue<'_>, messages: usize, table: &mut Table) -> Figures {
+async fn relay_row(queue: &Queue<'_>, messages: usize, table: &mut Table) -> Stats {
     let mut runs = Vec::new();
     for prefetch in PREFETCHES {
         fill(queue, messages).await;
@@ -105,13 +105,13 @@ pub(super) fn configure(directory: &Path, uri: &str, receiver: &ReferenceReceive
     Bridge::configure(directory, uri, &[("bench", route)], &format!("{process}[directory]\nkind = 'file'\n"));
 }
 
-async fn bridge(program: &Program, queue: &Queue<'_>, messages: usize, case: Case<'_>, relay: Figures) -> Cells {
-    let (figures, memory) = run(program, queue, messages, case).await;
-    [figures.beside(relay), vec![("peak MiB", memory)]].concat()
+async fn bridge(program: &Program, queue: &Queue<'_>, messages: usize, case: Case<'_>, relay: Stats) -> Cells {
+    let (stats, memory) = run(program, queue, messages, case).await;
+    [stats.beside(relay), vec![("peak MiB", memory)]].concat()
 }
 
 /// Measures a recoverable route with these keys in `[security]`.
-pub(super) async fn secured(program: &Program, queue: &Queue<'_>, messages: usize, security: &str) -> Figures {
+pub(super) async fn secured(program: &Program, queue: &Queue<'_>, messages: usize, security: &str) -> Stats {
     let to = format!("[security]\n{security}");
     run(program, queue, messages, Case { from: "", to: &to, order_acks: OrderAckMode::AtOnce, has_final_acks: false })
         .await
@@ -119,7 +119,7 @@ pub(super) async fn secured(program: &Program, queue: &Queue<'_>, messages: usiz
 }
 
 /// Measures until the receiver has every message and has sent every final acknowledgment. Also returns the peak memory.
-async fn run(program: &Program, queue: &Queue<'_>, messages: usize, case: Case<'_>) -> (Figures, f64) {
+async fn run(program: &Program, queue: &Queue<'_>, messages: usize, case: Case<'_>) -> (Stats, f64) {
     fill(queue, messages).await;
     let receiver = ReferenceReceiver::start(case.order_acks);
     let directory = tempfile::tempdir().unwrap();
@@ -129,7 +129,7 @@ async fn run(program: &Program, queue: &Queue<'_>, messages: usize, case: Case<'
         let state = receiver.state();
         if case.has_final_acks { state.final_acks_sent } else { state.accepted.len() }
     };
-    let figures = measure(queue.broker, messages, || bridge.cpu(), async {
+    let stats = measure(queue.broker, messages, || bridge.cpu(), async {
         let started = Instant::now();
         while done() < messages {
             assert!(started.elapsed() < TIMEOUT, "{} of {messages} are done", done());
@@ -142,11 +142,11 @@ async fn run(program: &Program, queue: &Queue<'_>, messages: usize, case: Case<'
     bridge.stop();
     assert_eq!(queue.depth().await, 0);
     assert_eq!(receiver.state().accepted.len(), messages);
-    (figures, memory)
+    (stats, memory)
 }
 
 /// A minimal lossless relay: consumes, publishes in bursts, and acknowledges each delivery once it is confirmed.
-async fn relay(queue: &Queue<'_>, messages: usize, prefetch: u16) -> Figures {
+async fn relay(queue: &Queue<'_>, messages: usize, prefetch: u16) -> Stats {
     let other = queue.other().await;
     let (broker, from, to) = (queue.broker, queue.name.as_str(), other.name.as_str());
     let channel = channel(broker).await;
@@ -154,7 +154,7 @@ async fn relay(queue: &Queue<'_>, messages: usize, prefetch: u16) -> Figures {
     let prefetch = usize::from(prefetch).min(WINDOW_BYTES / BODY.len().max(1)) as u16;
     channel.basic_qos(prefetch, BasicQosOptions::default()).await.unwrap();
     let mandatory = BasicPublishOptions { mandatory: true, ..Default::default() };
-    let figures = measure(broker, messages, own_cpu, async {
+    let stats = measure(broker, messages, own_cpu, async {
         let options = BasicConsumeOptions::default();
         let consumer = channel.basic_consume(from.into(), "relay".into(), options, FieldTable::default()).await;
         let mut deliveries = consumer.unwrap().ready_chunks(BURST);
@@ -201,5 +201,5 @@ async fn relay(queue: &Queue<'_>, messages: usize, prefetch: u16) -> Figures {
     channel.close(200, "done".into()).await.unwrap();
     other.wait_for(messages).await;
     other.purge().await;
-    figures
+    stats
 }

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use testkit::Proxy;
 
 use super::daemon::{Bridge, route};
-use super::figures::{Table, measure};
 use super::queues::Queue;
 use super::senders::{Sender, intake_rate};
+use super::stats::{Table, measure};
 use super::{SOURCES, number};
 
 const BODY: &[u8] = &[b'x'; 100];

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::daemon::{Bridge, command, route};
-use super::figures::{Cells, Table};
 use super::queues::Queue;
 use super::senders::{Sender, intake_rate};
+use super::stats::{Cells, Table};
 use super::trial::Trial;
 use super::{SOURCES, number};
 
@@ -59,10 +59,10 @@ pub(super) async fn under_load(queue: &Queue<'_>, messages: usize, table: &mut T
                     }
                 }
             });
-            let figures = Trial { acknowledge, ..Trial::of(3 * messages) }.on(&bridge, queue).await;
+            let stats = Trial { acknowledge, ..Trial::of(3 * messages) }.on(&bridge, queue).await;
             is_over.store(true, Ordering::Relaxed);
             backups.join().unwrap();
-            table.add(format!("{acknowledge}, {name}"), figures.beside(*alone.get_or_insert(figures)));
+            table.add(format!("{acknowledge}, {name}"), stats.beside(*alone.get_or_insert(stats)));
         }
     }
 }

@@ -8,11 +8,11 @@ use std::net::TcpStream;
 
 use testkit::PortBlock;
 
-use super::figures::Table;
 use super::instructions;
 use super::lockstep::Lockstep;
 use super::program::Program;
 use super::queues::Queue;
+use super::stats::Table;
 use super::workload::{self, Workload};
 
 const MEASURES: [&str; 3] = ["instructions", "trips/1000", "commits/1000"];

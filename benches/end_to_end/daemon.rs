@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use mqbridge::bridge::Status;
-use mqbridge::security::{PrivateKey, PublicKey};
+use mqbridge::internals::bridge::Status;
+use mqbridge::internals::security::{PrivateKey, PublicKey};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::program::Program;
@@ -103,7 +103,7 @@ impl Bridge {
     }
 
     pub(super) async fn status(&self) -> Status {
-        mqbridge::admin::client::ask_status(&self.socket).await.unwrap()
+        mqbridge::internals::admin::client::ask_status(&self.socket).await.unwrap()
     }
 
     pub(super) async fn wait_until_forwarding(&self) {

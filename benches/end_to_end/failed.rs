@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Instant;
 
 use super::daemon::{Bridge, command, route};
-use super::figures::Table;
 use super::number;
 use super::senders::{Sender, intake_rate};
+use super::stats::Table;
 
 const REASONS: usize = 5;
 const QUOTAS: &str = "[store]\nquota = \"100 GiB\"\nrefused_quota = \"50 GiB\"\n";

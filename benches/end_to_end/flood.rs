@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::TIMEOUT;
 use super::daemon::{Bridge, route};
-use super::figures::Table;
 use super::queues::Queue;
 use super::senders::{Flood, from_elsewhere};
+use super::stats::Table;
 use super::trial::Trial;
 
 pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Table) {

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::daemon::Bridge;
-use super::figures::Table;
 use super::program::Program;
 use super::queues::Queue;
+use super::stats::Table;
 use super::text;
 use super::workload::{self, Workload};
 

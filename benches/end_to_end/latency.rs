@@ -7,11 +7,11 @@ use lapin::options::{BasicCancelOptions, BasicConsumeOptions};
 use lapin::types::FieldTable;
 
 use super::daemon::{Bridge, route};
-use super::figures::{Cells, Table, percentile};
 use super::flow::{Flow, Times};
 use super::publisher::{properties, publish};
 use super::queues::{Queue, channel};
 use super::senders::{Sender, send_as};
+use super::stats::{Cells, Table, percentile};
 use super::{SETTINGS, TIMEOUT};
 
 /// Messages a second, and messages.

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use tokio::task::JoinSet;
 
 use super::daemon::{Bridge, route};
-use super::figures::{Table, measure};
 use super::number;
 use super::program::Program;
 use super::queues::Queue;
 use super::senders::{Sender, from_address, send};
+use super::stats::{Table, measure};
 
 /// The bridge throttles an address that has more new keys than this.
 const PER_ADDRESS: usize = 64;
@@ -27,7 +27,7 @@ pub(super) async fn in_turn(queue: &Queue<'_>, table: &mut Table) {
         let mut machines: Vec<_> = (0..count).map(|number| Sender::sealed(number, &receiver)).collect();
         let turn = |_| machines.iter_mut().flat_map(|machine| machine.packets(1)).collect::<Vec<Bytes>>();
         let turns: Vec<_> = (0..TURNS).map(turn).collect();
-        let figures = measure(queue.broker, count * TURNS, || bridge.cpu(), async {
+        let stats = measure(queue.broker, count * TURNS, || bridge.cpu(), async {
             for (done, packets) in turns.iter().enumerate() {
                 let mut sending = JoinSet::new();
                 for (index, share) in (0..).zip(packets.chunks(PER_ADDRESS)) {
@@ -45,7 +45,7 @@ pub(super) async fn in_turn(queue: &Queue<'_>, table: &mut Table) {
         .await;
         let cache = bridge.status().await.key_cache;
         let counts = [("hits", cache.hits as f64), ("RSA calls", cache.rsa_operations as f64)];
-        let cells = [&counts[..], &[("CPU µs", figures.client_cpu), ("peak MiB", bridge.peak_resident())]].concat();
+        let cells = [&counts[..], &[("CPU µs", stats.client_cpu), ("peak MiB", bridge.peak_resident())]].concat();
         table.add(format!("{count} machines, {TURNS} turns{}", program.suffix), cells);
         queue.purge().await;
     }

@@ -18,7 +18,6 @@ mod backup;
 mod costs;
 mod daemon;
 mod failed;
-mod figures;
 mod flood;
 mod flow;
 #[path = "../../tests/harness/mod.rs"]
@@ -38,6 +37,7 @@ mod scale;
 mod senders;
 mod signed;
 mod slow;
+mod stats;
 mod there;
 mod transactional;
 mod trial;
@@ -49,8 +49,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use testkit::PrivateBroker;
 
-use self::figures::Table;
 use self::queues::Queue;
+use self::stats::Table;
 
 static BODY: LazyLock<Bytes> = LazyLock::new(|| vec![b'x'; number("MQBRIDGE_BENCH_BODY", 1024)].into());
 /// Fewer messages are sent by default if they would have more bytes than this.
@@ -109,7 +109,7 @@ fn main() {
     };
     let sections: Vec<_> = text("MQBRIDGE_BENCH_ONLY", &all).split(',').map(find).collect();
     let (body, tls) = (BODY.len(), if has_tls { " over TLS" } else { "" });
-    println!("{messages} messages of {body} bytes{tls}; medians of {rounds} rounds; load before: {}", figures::load());
+    println!("{messages} messages of {body} bytes{tls}; medians of {rounds} rounds; load before: {}", stats::load());
     let mut options = testkit::BrokerOptions { plugins: vec!["rabbitmq_shovel"], ..Default::default() };
     if sections.iter().any(|(section, _)| *section == "transactional") {
         options.plugins.push("rabbitmq_management");

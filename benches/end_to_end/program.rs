@@ -9,8 +9,6 @@ pub(super) struct Program {
     words: Vec<PathBuf>,
     /// Follows the name of a row; empty for the program under test.
     pub(super) suffix: String,
-    /// Version 0.1.0 has no `from.acknowledge`, and behaves like `"stored"`.
-    always_stores: bool,
 }
 
 impl Program {
@@ -22,7 +20,7 @@ impl Program {
             found.expect("mqbridge is not built with the benchmark's profile")
         };
         let path = std::env::var_os("MQBRIDGE_BENCH_PROGRAM").map_or_else(built, PathBuf::from);
-        Self { words: vec![path], suffix: String::new(), always_stores: false }
+        Self { words: vec![path], suffix: String::new() }
     }
 
     /// The program under test, followed by those in `MQBRIDGE_BENCH_BESIDE`, a list like `PATH`.
@@ -30,8 +28,7 @@ impl Program {
         let list = std::env::var_os("MQBRIDGE_BENCH_BESIDE");
         let others = list.iter().flat_map(std::env::split_paths).map(|path| {
             let suffix = format!(", {}", path.file_name().unwrap().display());
-            let version = Command::new(&path).arg("--version").output().unwrap().stdout;
-            Self { words: vec![path], suffix, always_stores: version.starts_with(b"mqbridge 0.1.0") }
+            Self { words: vec![path], suffix }
         });
         std::iter::once(Self::under_test()).chain(others).collect()
     }
@@ -46,14 +43,6 @@ impl Program {
         let bare = Self { words: self.words.last().cloned().into_iter().collect(), ..self.clone() };
         let output = bare.command(&["init"], directory).output().unwrap();
         assert!(output.status.success(), "{output:?}");
-    }
-
-    /// Adapts a route file to the program's version; `None` if that lacks its value of `acknowledge`.
-    pub(super) fn adapt(&self, route: String) -> Option<String> {
-        if !self.always_stores {
-            return Some(route);
-        }
-        route.split_once("acknowledge = 'stored'").map(|(before, after)| [before, after].concat())
     }
 
     /// A command with the configuration in `directory`.

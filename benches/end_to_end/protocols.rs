@@ -3,10 +3,10 @@
 use testkit::Release;
 
 use super::daemon::{Bridge, route};
-use super::figures::Table;
 use super::link;
 use super::program::Program;
 use super::queues::Queue;
+use super::stats::Table;
 use super::trial::Trial;
 
 pub(super) async fn amqp10(queue: &Queue<'_>, messages: usize, table: &mut Table) {
@@ -20,12 +20,12 @@ pub(super) async fn amqp10(queue: &Queue<'_>, messages: usize, table: &mut Table
         let route = route("bench", &queue.name, acknowledge)
             .replace("'rabbit'\nexchange = ''\nrouting_key", "'other'\naddress");
         for program in Program::all() {
-            let Some((older, _)) = trial.run_with(&program, queue).await else { continue };
+            let (older, _) = trial.run_with(&program, queue).await;
             let directory = tempfile::tempdir().unwrap();
             Bridge::configure(directory.path(), &uri, &[("bench", route.clone())], &connector);
             let newer = trial.on(&Bridge::start(&program, directory.path()), queue).await;
-            for (protocol, figures) in [("AMQP 0-9-1", older), ("AMQP 1.0", newer)] {
-                table.add(format!("{acknowledge}, {protocol}{}", program.suffix), figures.beside(older));
+            for (protocol, stats) in [("AMQP 0-9-1", older), ("AMQP 1.0", newer)] {
+                table.add(format!("{acknowledge}, {protocol}{}", program.suffix), stats.beside(older));
             }
         }
     }

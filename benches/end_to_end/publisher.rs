@@ -9,17 +9,17 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation};
 
 use super::BODY;
-use super::figures::{Figures, measure, own_cpu};
 use super::flow::{Flow, Times};
 use super::queues::{Queue, channel};
+use super::stats::{Stats, measure, own_cpu};
 
-pub(super) async fn run(queue: &Queue<'_>, messages: usize, flow: Flow, properties: BasicProperties) -> Figures {
+pub(super) async fn run(queue: &Queue<'_>, messages: usize, flow: Flow, properties: BasicProperties) -> Stats {
     let (channel, name) = (channel(queue.broker).await, queue.name.clone());
     let publishing = async move { publish(&channel, &name, messages, flow, |_| properties.clone()).await };
-    let figures = measure(queue.broker, messages, own_cpu, publishing).await;
+    let stats = measure(queue.broker, messages, own_cpu, publishing).await;
     queue.wait_for(messages).await;
     queue.purge().await;
-    figures
+    stats
 }
 
 pub(super) async fn publish(

@@ -10,9 +10,9 @@ use msmq::wire::{FormatName, Guid};
 use test_support::remote_read::{RemoteReadServer, loopback_round_trip};
 
 use super::daemon::{Bridge, route};
-use super::figures::{Table, measure, own_cpu};
 use super::queues::Queue;
 use super::scale::name;
+use super::stats::{Table, measure, own_cpu};
 use super::{BODY, SETTINGS, TIMEOUT};
 use crate::harness::orders_route::message;
 
@@ -50,13 +50,13 @@ pub(super) async fn rate(queue: &Queue<'_>, table: &mut Table) {
         for acknowledge in SETTINGS {
             let directory = tempfile::tempdir().unwrap();
             let bridge = start(directory.path(), &windows, queue, 1, acknowledge).await;
-            let figures = measure(queue.broker, messages, || bridge.cpu(), async {
+            let stats = measure(queue.broker, messages, || bridge.cpu(), async {
                 push(&windows, messages);
                 until(|| windows.remaining_count(QUEUE) == 0).await;
                 queue.wait_for(messages).await;
             })
             .await;
-            add(acknowledge, figures.rate, figures.client_cpu);
+            add(acknowledge, stats.rate, stats.client_cpu);
             bridge.stop();
             queue.purge().await;
         }
@@ -84,7 +84,7 @@ pub(super) async fn backlog(queue: &Queue<'_>, messages: usize, table: &mut Tabl
         let (directory, windows) = (tempfile::tempdir().unwrap(), windows(1));
         let bridge = start(directory.path(), &windows, queue, 1, "safe").await;
         let mut most = 0.0_f64;
-        let figures = measure(queue.broker, messages, || bridge.cpu(), async {
+        let stats = measure(queue.broker, messages, || bridge.cpu(), async {
             push(&windows, messages);
             while windows.remaining_count(QUEUE) > 0 {
                 let left = windows.remaining_count(QUEUE);
@@ -95,7 +95,7 @@ pub(super) async fn backlog(queue: &Queue<'_>, messages: usize, table: &mut Tabl
             queue.wait_for(messages).await;
         })
         .await;
-        table.add(format!("{messages} messages"), [figures.cells(), vec![("MiB", most)]].concat());
+        table.add(format!("{messages} messages"), [stats.cells(), vec![("MiB", most)]].concat());
         queue.purge().await;
     }
 }

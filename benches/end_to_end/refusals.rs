@@ -12,11 +12,11 @@ use msmq::session::SendToken;
 
 use super::TIMEOUT;
 use super::daemon::{Bridge, route};
-use super::figures::{Figures, Table};
 use super::flow::Flow;
 use super::program::Program;
 use super::queues::Queue;
 use super::senders::{Sender, connect, from_elsewhere};
+use super::stats::{Stats, Table};
 use super::trial::Trial;
 
 /// The rows of the program under test, each with its addition to the main file.
@@ -34,25 +34,25 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
     for acknowledge in ["safe", "stored"] {
         let trial = Trial { acknowledge, ..Trial::of(messages) };
         for program in Program::all() {
-            let Some(route) = program.adapt(route("bench", &queue.name, acknowledge)) else { continue };
-            let alone = trial.run_with(&program, queue).await.unwrap().0;
-            let mut add = |title: &str, figures: Figures, refused: f64| {
-                let cells = [figures.beside(alone), vec![("refused/s", refused)]].concat();
+            let route = route("bench", &queue.name, acknowledge);
+            let alone = trial.run_with(&program, queue).await.0;
+            let mut add = |title: &str, stats: Stats, refused: f64| {
+                let cells = [stats.beside(alone), vec![("refused/s", refused)]].concat();
                 table.add(format!("{acknowledge}, {title}{}", program.suffix), cells);
             };
             add("alone", alone, 0.0);
             for (title, store) in if program.suffix.is_empty() { &KEEPING[..] } else { &DEFAULTS[..] } {
                 let directory = tempfile::tempdir().unwrap();
                 Bridge::configure(directory.path(), &queue.uri(), &[("bench", route.clone())], store);
-                let (figures, refused) = flooded(trial, &Bridge::start(&program, directory.path()), queue).await;
-                add(title, figures, refused);
+                let (stats, refused) = flooded(trial, &Bridge::start(&program, directory.path()), queue).await;
+                add(title, stats, refused);
             }
         }
     }
 }
 
 /// Runs the trial during a flood. Also returns the messages a second that were refused.
-async fn flooded(trial: Trial, bridge: &Bridge, queue: &Queue<'_>) -> (Figures, f64) {
+async fn flooded(trial: Trial, bridge: &Bridge, queue: &Queue<'_>) -> (Stats, f64) {
     let acknowledged = Arc::new(AtomicUsize::new(0));
     let flooder = tokio::spawn(flood(from_elsewhere(bridge.address).await, Arc::clone(&acknowledged)));
     while acknowledged.load(Ordering::Relaxed) < HEAD_START {
@@ -60,11 +60,11 @@ async fn flooded(trial: Trial, bridge: &Bridge, queue: &Queue<'_>) -> (Figures, 
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let (before, began) = (acknowledged.load(Ordering::Relaxed), Instant::now());
-    let figures = trial.on(bridge, queue).await;
+    let stats = trial.on(bridge, queue).await;
     let refused = (acknowledged.load(Ordering::Relaxed) - before) as f64 / began.elapsed().as_secs_f64();
     flooder.abort();
     assert!(flooder.await.is_err_and(|error| error.is_cancelled()), "the flood ended early");
-    (figures, refused)
+    (stats, refused)
 }
 
 /// Sends until it is aborted. Every message has a new id, because the bridge does not keep a duplicate.

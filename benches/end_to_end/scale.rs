@@ -7,10 +7,10 @@ use tokio::task::JoinSet;
 
 use super::SOURCES;
 use super::daemon::{Bridge, route};
-use super::figures::{Cells, Table, measure};
 use super::program::Program;
 use super::queues::Queue;
 use super::senders::{Sender, connect, send};
+use super::stats::{Cells, Table, measure};
 use super::trial::Trial;
 
 /// Sessions that are open and send nothing.
@@ -60,14 +60,14 @@ pub(super) async fn queues(queue: &Queue<'_>, messages: usize, table: &mut Table
             (0..each).flat_map(|index| sender.to(&name(index % count)).packets(1)).collect::<Vec<_>>()
         };
         let (shares, mut sending) = ((0..SOURCES).map(share).collect::<Vec<_>>(), JoinSet::new());
-        let figures = measure(queue.broker, each * SOURCES, || bridge.cpu(), async {
+        let stats = measure(queue.broker, each * SOURCES, || bridge.cpu(), async {
             for share in shares {
                 sending.spawn(send(bridge.address, share));
             }
             queue.wait_for(each * SOURCES).await;
         })
         .await;
-        table.add(format!("{count} queues"), figures.cells());
+        table.add(format!("{count} queues"), stats.cells());
         sending.shutdown().await;
         queue.purge().await;
     }

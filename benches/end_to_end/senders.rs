@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use mqbridge::security::{BodyEncryptionKey, Cipher, Provider, PublicKey};
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, Provider, PublicKey};
 use msmq::net::{Clock, OutgoingSession, dial};
 use msmq::session::{SendToken, SessionSettings};
 use msmq::wire::{DeliveryMode, DirectField, Guid, MessageId, QueueField, SecurityItem, UserMessage, WideText};

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::process::Command;
 
-use mqbridge::security::{HashAlgorithm, SignatureForm, SignatureVersion, Signer};
+use mqbridge::internals::security::{HashAlgorithm, SignatureForm, SignatureVersion, Signer};
 use msmq::wire::{SecurityHeader, UserMessage};
 
 use super::back;
-use super::figures::{Cells, Figures, Table};
 use super::program::Program;
 use super::queues::Queue;
+use super::stats::{Cells, Stats, Table};
 use super::trial::Trial;
 use crate::harness::vectors::{certificate, key};
 
@@ -23,8 +23,8 @@ pub(super) async fn to_rabbitmq(queue: &Queue<'_>, messages: usize, table: &mut 
     for (name, is_sealed) in [("signed", false), ("signed and encrypted", true)] {
         for program in Program::all() {
             let trial = Trial { is_signed: true, is_sealed, ..Trial::of(messages) };
-            let Some((figures, _)) = trial.run_with(&program, queue).await else { continue };
-            table.add(format!("{name}{}", program.suffix), row(figures, clear, verifying));
+            let (stats, _) = trial.run_with(&program, queue).await;
+            table.add(format!("{name}{}", program.suffix), row(stats, clear, verifying));
         }
     }
 }
@@ -35,15 +35,15 @@ pub(super) async fn to_msmq(queue: &Queue<'_>, messages: usize, table: &mut Tabl
     table.add("clear", row(clear, clear, signing));
     for (name, security) in [("signed", "sign = true"), ("signed and encrypted", "sign = true\nencrypt = 'aes256'")] {
         for program in Program::all() {
-            let figures = back::secured(&program, queue, messages, security).await;
-            table.add(format!("{name}{}", program.suffix), row(figures, clear, signing));
+            let stats = back::secured(&program, queue, messages, security).await;
+            table.add(format!("{name}{}", program.suffix), row(stats, clear, signing));
         }
     }
 }
 
-fn row(figures: Figures, clear: Figures, openssl: f64) -> Cells {
-    let added = (figures.client_cpu - clear.client_cpu) / openssl;
-    [figures.beside(clear), vec![("OpenSSL µs", openssl), ("added/OpenSSL", added)]].concat()
+fn row(stats: Stats, clear: Stats, openssl: f64) -> Cells {
+    let added = (stats.client_cpu - clear.client_cpu) / openssl;
+    [stats.beside(clear), vec![("OpenSSL µs", openssl), ("added/OpenSSL", added)]].concat()
 }
 
 /// Returns the CPU time that OpenSSL takes to sign and to verify with RSA-2048, in microseconds.

@@ -9,9 +9,9 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::daemon::{Bridge, route};
-use super::figures::Table;
 use super::queues::Queue;
 use super::senders::{Sender, intake_rate};
+use super::stats::Table;
 use super::{SETTINGS, SOURCES, WINDOW};
 
 const DELAY: Duration = Duration::from_millis(300);

@@ -3,17 +3,17 @@
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use super::figures::{Figures, Table, measure, own_cpu};
 use super::flow::Flow;
 use super::program::Program;
 use super::publisher::{self, properties, publish};
 use super::queues::Queue;
+use super::stats::{Stats, Table, measure, own_cpu};
 use super::trial::Trial;
 use super::{BODY, SETTINGS, text};
 
 /// Many senders at full speed. The publisher has as many unconfirmed messages and bytes as the route.
 pub(super) async fn full_speed(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    let row = |figures: Figures, bare, memory| [figures.beside(bare), vec![("peak MiB", memory)]].concat();
+    let row = |stats: Stats, bare, memory| [stats.beside(bare), vec![("peak MiB", memory)]].concat();
     let bare = publisher::run(queue, messages, Flow::like_route(), properties(None)).await;
     table.add("publisher", row(bare, bare, f64::NAN));
     table.add("plain write and sync", row(write_and_sync(queue, messages).await, bare, f64::NAN));
@@ -28,14 +28,13 @@ pub(super) async fn full_speed(queue: &Queue<'_>, messages: usize, table: &mut T
     let first = table.rounds() % cases.len();
     cases.rotate_left(first);
     for (name, program) in cases {
-        if let Some((figures, memory)) = trial(name).run_with(&program, queue).await {
-            table.add(format!("{name}{}", program.suffix), row(figures, bare, memory));
-        }
+        let (stats, memory) = trial(name).run_with(&program, queue).await;
+        table.add(format!("{name}{}", program.suffix), row(stats, bare, memory));
     }
 }
 
 /// The limit of the disk: appends the bodies to a file, and syncs it after each burst.
-async fn write_and_sync(queue: &Queue<'_>, messages: usize) -> Figures {
+async fn write_and_sync(queue: &Queue<'_>, messages: usize) -> Stats {
     let (mut file, burst) = (tempfile::tempfile().unwrap(), Flow::like_route().burst);
     let bodies = BODY.repeat(burst);
     let writing = async {
@@ -64,8 +63,8 @@ pub(super) async fn windows(queue: &Queue<'_>, table: &mut Table) {
     ] {
         table.add(format!("{name}, publisher"), publisher::run(queue, messages, flow, properties(None)).await.cells());
         for acknowledge in SETTINGS {
-            let figures = Trial { acknowledge, senders: 1, flow, ..Trial::of(messages) }.run(queue).await;
-            table.add(format!("{name}, {acknowledge}"), figures.cells());
+            let stats = Trial { acknowledge, senders: 1, flow, ..Trial::of(messages) }.run(queue).await;
+            table.add(format!("{name}, {acknowledge}"), stats.cells());
         }
     }
 }
@@ -75,17 +74,13 @@ pub(super) async fn memory(queue: &Queue<'_>, table: &mut Table) {
     for acknowledge in SETTINGS {
         for program in Program::all() {
             let trial = Trial { acknowledge, senders: 64, body: 4_000_000, ..Trial::of(256) };
-            if let Some((figures, memory)) = trial.run_with(&program, queue).await {
-                table.add(
-                    format!("{acknowledge}{}", program.suffix),
-                    [figures.cells(), vec![("peak MiB", memory)]].concat(),
-                );
-            }
+            let (stats, memory) = trial.run_with(&program, queue).await;
+            table.add(format!("{acknowledge}{}", program.suffix), [stats.cells(), vec![("peak MiB", memory)]].concat());
         }
     }
 }
 
-async fn shovel(to: &Queue<'_>, messages: usize) -> Figures {
+async fn shovel(to: &Queue<'_>, messages: usize) -> Stats {
     let from = to.other().await;
     publish(&from.channel, &from.name, messages, Flow::like_route(), |_| properties(None)).await;
     // The clock starts with the first messages: `rabbitmqctl` takes a while to start the shovel.
@@ -95,7 +90,7 @@ async fn shovel(to: &Queue<'_>, messages: usize) -> Figures {
         (all.await - early) as f64 / began.elapsed().as_secs_f64()
     });
     let mut rate = 0.0;
-    let figures = measure(to.broker, messages, || Duration::ZERO, async {
+    let stats = measure(to.broker, messages, || Duration::ZERO, async {
         from.start_shovel(to);
         rate = timing.await.unwrap();
     })
@@ -103,5 +98,5 @@ async fn shovel(to: &Queue<'_>, messages: usize) -> Figures {
     from.stop_shovel();
     from.purge().await;
     to.purge().await;
-    Figures { rate, ..figures }
+    Stats { rate, ..stats }
 }

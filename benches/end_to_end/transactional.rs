@@ -19,12 +19,12 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::daemon::{self, Bridge};
-use super::figures::{Figures, Table, measure};
 use super::flow::Flow;
 use super::program::Program;
 use super::publisher::{self, properties};
 use super::queues::Queue;
 use super::senders::Sender;
+use super::stats::{Stats, Table, measure};
 use super::{SOURCES, TIMEOUT};
 
 pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Table) {
@@ -58,8 +58,8 @@ pub(super) async fn final_acks(queue: &Queue<'_>, messages: usize, table: &mut T
     for program in Program::all() {
         let recoverable = run_with(&program, queue, messages, base).await;
         table.add(format!("recoverable{}", program.suffix), recoverable.beside(recoverable));
-        let figures = run_with(&program, queue, messages, Case { kind: Kind::Final, ..base }).await;
-        table.add(format!("final acks{}", program.suffix), figures.beside(recoverable));
+        let stats = run_with(&program, queue, messages, Case { kind: Kind::Final, ..base }).await;
+        table.add(format!("final acks{}", program.suffix), stats.beside(recoverable));
     }
 }
 
@@ -96,11 +96,11 @@ pub(super) fn route(queue: &Queue<'_>, acknowledge: &str, transactional_order: b
     daemon::route("bench", &queue.name, acknowledge).replacen("[to]", &keys, 1)
 }
 
-async fn run(queue: &Queue<'_>, messages: usize, case: Case) -> Figures {
+async fn run(queue: &Queue<'_>, messages: usize, case: Case) -> Stats {
     run_with(&Program::under_test(), queue, messages, case).await
 }
 
-async fn run_with(program: &Program, queue: &Queue<'_>, messages: usize, case: Case) -> Figures {
+async fn run_with(program: &Program, queue: &Queue<'_>, messages: usize, case: Case) -> Stats {
     let Case { kind, senders, transactional_order, has_management } = case;
     let directory = tempfile::tempdir().unwrap();
     let routes = [("bench", route(queue, "safe", transactional_order))];
@@ -116,10 +116,10 @@ async fn run_with(program: &Program, queue: &Queue<'_>, messages: usize, case: C
     let machines: Vec<_> = (0..senders).map(|number| Machine::new(number, each, kind)).collect();
     let mut sending = JoinSet::new();
     let work = async { sending = send_all(machines, bridge.address, queue).await };
-    let figures = measure(queue.broker, each * senders, || bridge.cpu(), work).await;
+    let stats = measure(queue.broker, each * senders, || bridge.cpu(), work).await;
     sending.shutdown().await;
     queue.purge().await;
-    figures
+    stats
 }
 
 /// Sends until the queue has every message, and the machines their final acknowledgments. Returns their sessions.

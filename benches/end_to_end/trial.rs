@@ -5,11 +5,11 @@ use msmq::wire::UserMessage;
 use tokio::task::JoinSet;
 
 use super::daemon::{Bridge, route};
-use super::figures::{Figures, measure};
 use super::flow::Flow;
 use super::program::Program;
 use super::queues::Queue;
 use super::senders::{Sender, send_as};
+use super::stats::{Stats, measure};
 use super::{BODY, SOURCES, signed};
 
 #[derive(Clone, Copy)]
@@ -39,22 +39,22 @@ impl Trial {
     }
 
     /// Runs the trial on a new bridge.
-    pub(super) async fn run(self, queue: &Queue<'_>) -> Figures {
-        self.run_with(&Program::under_test(), queue).await.unwrap().0
+    pub(super) async fn run(self, queue: &Queue<'_>) -> Stats {
+        self.run_with(&Program::under_test(), queue).await.0
     }
 
-    /// Also returns the peak memory in MiB. `None` if that version lacks the value of `acknowledge`.
-    pub(super) async fn run_with(self, program: &Program, queue: &Queue<'_>) -> Option<(Figures, f64)> {
-        let route = program.adapt(route("bench", &queue.name, self.acknowledge))?;
+    /// Also returns the peak memory in MiB.
+    pub(super) async fn run_with(self, program: &Program, queue: &Queue<'_>) -> (Stats, f64) {
+        let route = route("bench", &queue.name, self.acknowledge);
         let directory = tempfile::tempdir().unwrap();
         let process = if self.is_signed { signed::register_user(directory.path()) } else { "" };
         Bridge::configure(directory.path(), &queue.uri(), &[("bench", route)], process);
         let bridge = Bridge::start(program, directory.path());
-        Some((self.on(&bridge, queue).await, bridge.peak_resident()))
+        (self.on(&bridge, queue).await, bridge.peak_resident())
     }
 
     /// Runs the trial on a bridge that has received no messages yet.
-    pub(super) async fn on(self, bridge: &Bridge, queue: &Queue<'_>) -> Figures {
+    pub(super) async fn on(self, bridge: &Bridge, queue: &Queue<'_>) -> Stats {
         bridge.wait_until_forwarding().await;
         let receiver = bridge.public_key();
         let sender = |number| if self.is_sealed { Sender::sealed(number, &receiver) } else { Sender::clear(number) };
@@ -75,7 +75,7 @@ impl Trial {
         }
         queue.wait_for(self.senders).await;
         let (messages, mut sending) = (each * self.senders, JoinSet::new());
-        let figures = measure(queue.broker, messages, || bridge.cpu(), async {
+        let stats = measure(queue.broker, messages, || bridge.cpu(), async {
             for share in shares {
                 sending.spawn(send_as(bridge.address, share, self.flow));
             }
@@ -84,6 +84,6 @@ impl Trial {
         })
         .await;
         queue.purge().await;
-        figures
+        stats
     }
 }

@@ -68,8 +68,8 @@ impl Workload {
             "transactional" | "final-acks" => transactional::route(queue, "confirmed", case == "transactional"),
             _ => route(name, &queue.name, "confirmed"),
         };
-        let routes = names.iter().map(|name| Some((name.as_str(), program.adapt(text(name))?)));
-        Bridge::configure(directory.path(), uri, &routes.collect::<Option<Vec<_>>>()?, process);
+        let routes = names.iter().map(|name| (name.as_str(), text(name)));
+        Bridge::configure(directory.path(), uri, &routes.collect::<Vec<_>>(), process);
         program.init(directory.path());
         let bridge = Bridge::start(program, directory.path());
         bridge.wait_until_forwarding().await;

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use criterion::Criterion;
-use mqbridge::security::{
-    CacheLimits, Cipher, EncryptedBody, KeyCache, Keyring, Lookup, ProvenKey, Provider, UnwrappedKeys,
+use mqbridge::internals::security::{
+    CacheLimits, Cipher, EncryptedBody, KeyCache, Keyring, Lookup, LookupKind, ProvenKey, Provider, UnwrappedKeys,
 };
 use msmq::Moment;
 use msmq::wire::{Guid, SecurityItem, UserMessage};
@@ -39,11 +39,11 @@ struct NewKey {
 impl Cache for KeyCache {
     fn with_capacity(machines: usize) -> Self {
         let (machines, keys_per_machine) = (machines.try_into().unwrap(), 16.try_into().unwrap());
-        Self::new(CacheLimits { machines, keys_per_machine, lifetime: Duration::from_hours(12) })
+        Self::new(CacheLimits { machines, keys_per_machine, lifetime: Duration::from_hours(12) }, u64::MAX)
     }
 
     fn is_hit(&self, body: &EncryptedBody, now: Moment) -> bool {
-        matches!(self.look_up(body, now), Lookup::Hit(_))
+        matches!(self.look_up(body, LookupKind::Arrival, now), Lookup::Hit(_))
     }
 
     fn insert(&self, key: &NewKey, now: Moment) {

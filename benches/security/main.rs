@@ -11,7 +11,7 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use mqbridge::security::{
+use mqbridge::internals::security::{
     Authenticity, BodyEncryptionKey, Certificate, Cipher, CipherPolicy, ClearBody, EncryptedBody, HashAlgorithm,
     Keyring, PrivateKey, Provider, SignatureForm, SignaturePolicy, SignatureVersion, Signer,
 };

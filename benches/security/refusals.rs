@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use criterion::Criterion;
-use mqbridge::security::{EncryptedBody, Keyring};
+use mqbridge::internals::security::{EncryptedBody, Keyring};
 use msmq::wire::SecurityItem;
 use rand::{Rng, RngExt};
 use rsa::Pkcs1v15Encrypt;

@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| mqbridge::bridge::check_ledger(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| mqbridge::internals::bridge::check_ledger(input));

@@ -1,13 +1,13 @@
 //! The administrative interfaces of a running bridge: the control socket, the HTTP port with its status page, and the
 //! reload report.
 
-pub mod client;
-pub mod http;
-pub mod page;
+pub(crate) mod client;
+pub(crate) mod http;
+pub(crate) mod page;
 pub(crate) mod pin;
-pub mod queues;
+pub(crate) mod queues;
 mod read_gate;
-pub mod reload;
+pub(crate) mod reload;
 pub(crate) mod request;
-pub mod socket;
+pub(crate) mod socket;
 pub(crate) mod tap;

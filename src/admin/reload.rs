@@ -11,10 +11,10 @@ use crate::config::reading::problem::{PROBLEMS_SHOWN, omitted};
 use crate::config::{LogLevel, Problem, Problems};
 
 /// The reply channel of a reload request.
-pub type ReloadReply = oneshot::Sender<Result<ReloadReport, Stopping>>;
+pub(crate) type ReloadReply = oneshot::Sender<Result<ReloadReport, Stopping>>;
 
 /// The queue of pending reload requests.
-pub type ReloadRequests = mpsc::Receiver<ReloadReply>;
+pub(crate) type ReloadRequests = mpsc::Receiver<ReloadReply>;
 
 /// The result of a reload, as `mqbridge reload --json` prints it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -85,7 +85,7 @@ impl ControlSocket {
     }
 
     /// Serves requests until shutdown.
-    pub async fn run(self, desk: ControlHandler, mut shutdown: Stop) {
+    pub async fn run(self, handler: ControlHandler, mut shutdown: Stop) {
         loop {
             let stream = tokio::select! {
                 accepted = self.listener.accept() => match accepted {
@@ -98,10 +98,10 @@ impl ControlSocket {
                 },
                 () = shutdown.requested() => break,
             };
-            tokio::spawn(attend(stream, desk.clone()));
+            tokio::spawn(attend(stream, handler.clone()));
         }
-        desk.stopping.send_replace(());
-        let _ = tokio::time::timeout(LAST_LINES, desk.stopping.closed()).await;
+        handler.stopping.send_replace(());
+        let _ = tokio::time::timeout(LAST_LINES, handler.stopping.closed()).await;
     }
 }
 

@@ -13,61 +13,50 @@ mod services;
 mod simulation;
 mod to_msmq;
 mod tracking;
-pub mod translate;
+pub(crate) mod translate;
 
-pub use encryption::decryptor::{BodyDecryptor, DecryptionStats};
 pub(crate) use encryption::key_use::KeyUse;
-pub use encryption::protector::{Credentials, MessageProtector};
-pub use encryption::reencryptor::Reencryptor;
+pub use encryption::protector::Credentials;
 pub(crate) use encryption::stored::KeyMatcher;
 pub(crate) use from_msmq::pulling::probe::{BrowsedQueue, ProbeError, QueueProbe};
-pub use from_msmq::receiving::ingress::Ingress;
 pub(crate) use operator::explain::{
-    Breakdown, Extremes, Rehearsal, RehearsalFindings, RehearsedMessage, RouteDescription,
+    Breakdown, ExplainError, ExplanationRow, Extremes, Rehearsal, RehearsalFindings, RehearsedMessage,
+    RouteDescription, StoredNames,
 };
 pub use operator::explain::{
-    Example, ExampleDelivery, ExampleEncryption, ExampleOutcome, ExplainError, ExplainedProperty, Explainer,
-    ExplanationRow, NameExplanation, StoredNames, Verdict,
+    Example, ExampleDelivery, ExampleEncryption, ExampleOutcome, ExplainedProperty, Explainer, NameExplanation, Verdict,
+};
+pub(crate) use operator::queue_admin::{
+    BadCondition, BodyPreview, Export, FailureGroup, Import, Peek, Purge, ReadableBody, RecordReason, Replay,
+    SetAsideQueue, Summary, preview,
 };
 pub use operator::queue_admin::{
-    BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, ImportCounts, Move, OperationCounts,
-    Peek, PeekDetail, PeekedMessage, Purge, QueueAdmin, QueueError, Record, RecordReason, Replay, ReplayCounts,
-    Selector, SetAsideMessage, SetAsideQueue,
+    BodyForm, Condition, Disclosure, ImportCounts, Move, OperationCounts, PeekDetail, PeekedMessage, QueueAdmin,
+    QueueError, Record, ReplayCounts, Selector,
 };
-pub(crate) use operator::queue_admin::{FailureGroup, ReadableBody, Summary, preview};
+pub(crate) use operator::status::BridgeView;
+pub use operator::status::Readiness;
 pub(crate) use operator::status::balances::Discards;
 pub use operator::status::problems::Audience;
 pub(crate) use operator::status::problems::Problem;
 pub(crate) use operator::status::pulls::PullStatus;
 pub(crate) use operator::status::refusals::RecentRefusal;
-pub use operator::status::report::{
-    BridgeMetrics, ConnectorStatus, DirectoryStatus, KeyCacheStatus, PrivateKeyStatus, QueueManagerStatus,
-    QueueMetrics, QueueStatus, RefusalStatus, ReturnRouteStatus, RouteMetrics, RouteStatus, SessionStatus, Status,
+pub(crate) use operator::status::report::{
+    ConnectorStatus, DirectoryStatus, PrivateKeyStatus, QueueManagerStatus, RefusalStatus, RouteMetrics, SessionStatus,
 };
-pub use operator::status::{BridgeView, Readiness};
-pub use routes::admission::Admission;
-pub use routes::authentication_flags::AuthenticationFlags;
-pub use routes::registered::QueueObject;
-pub use routes::rejection::{AccessListSource, RefusalCode, Rejection};
-pub use routes::replies::{OwnQueues, ReplyAddresses};
-pub use routes::{
-    BodyHandling, DirectoryAccess, FIRST_PRIVATE_ID, RouteEntry, RouteServices, RouteTable, RouteTableError,
-};
+pub use operator::status::report::{KeyCacheStatus, QueueStatus, RouteStatus, Status};
+pub use routes::FIRST_PRIVATE_ID;
+pub use routes::rejection::RefusalCode;
 pub(crate) use runtime::backlog::BacklogWarnings;
-pub use runtime::reload::{ChangedNames, ReloadChanges, ReloadInput, ReloadPlan, Reloader};
-pub use runtime::supervisor::Stopping;
-pub use runtime::{Bridge, BridgeParts, KeySlots, StartError};
+pub(crate) use runtime::reload::{ChangedNames, ReloadPlan, Reloader};
+pub use runtime::reload::{ReloadChanges, ReloadInput};
+pub(crate) use runtime::supervisor::Stopping;
+pub use runtime::{Bridge, BridgeParts};
+pub(crate) use runtime::{KeySlots, StartError};
 pub use services::balance::RouteBalance;
-pub use services::live::Reloadable;
 pub(crate) use services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
 pub(crate) use services::replay_command::config_option;
-pub use services::route_state::{RouteState, RouteStates};
-pub use tracking::acks::Acknowledger;
-#[cfg(any(test, fuzzing))]
+#[cfg(fuzzing)]
 pub use tracking::deliveries::ledger::oracle::check_ledger;
 pub use tracking::ids::ordinals::MessageIdAllocator;
-pub use tracking::queues::outgoing::OutgoingQueues;
-pub use tracking::queues::outgoing::state::OutgoingState;
 pub use tracking::queues::outgoing::status::OutgoingStatus;
-
-pub use crate::config::names::own_names::{OwnName, OwnNames};

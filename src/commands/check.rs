@@ -19,7 +19,7 @@ use super::configuration::{ConfigArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
 use super::directory::domain::check_domain_with;
 use super::layout::wrapped;
-use super::output::{said_as_json, write_escaped};
+use super::output::{output_as_json, write_escaped};
 use super::problem_report::ReportArgs;
 use crate::config::{Acknowledge, Config, DirectoryConfig, Privacy, Problem, Problems, Route, SecurityMode, Severity};
 use crate::daemon::configuration::{read, references};
@@ -179,7 +179,7 @@ pub(super) async fn run(args: &CheckArgs, context: &mut CommandContext<'_>) -> E
         Err(exit) => *exit,
     };
     if args.json {
-        let exit = said_as_json(found, deferring, look).await;
+        let exit = output_as_json(found, deferring, look).await;
         let _ = context.err.write_all(&problem_lines);
         return exit;
     }
@@ -258,11 +258,11 @@ async fn broker_problems(
     name: &str,
     timeout: Duration,
 ) -> Result<(Vec<Fault>, Option<String>), Fault> {
-    let mut broker_problems = connector.missing(&places(config, name), timeout).await?;
-    for place in places_of_frameworks(config, name) {
+    let mut broker_problems = connector.missing(&entities(config, name), timeout).await?;
+    for entity in entities_of_frameworks(config, name) {
         for fault in &mut broker_problems {
-            if fault.reveal().subject == place.to_string() {
-                let what = if matches!(place, BrokerEntity::Queue(_)) { "queue" } else { "exchange" };
+            if fault.reveal().subject == entity.to_string() {
+                let what = if matches!(entity, BrokerEntity::Queue(_)) { "queue" } else { "exchange" };
                 *fault = Fault::new(
                     fault.kind(),
                     &fault.reveal().cause,
@@ -320,7 +320,7 @@ fn target(route: &Route) -> Option<BrokerEntity> {
 }
 
 /// Returns the exchanges and queues of the routes with `to.unpack` or `to.pack`.
-fn places_of_frameworks(config: &Config, connector: &str) -> impl Iterator<Item = BrokerEntity> {
+fn entities_of_frameworks(config: &Config, connector: &str) -> impl Iterator<Item = BrokerEntity> {
     let from_msmq =
         config.routes.iter().filter(move |route| route.to.connector == connector && route.to.unpack.is_some());
     let to_msmq =
@@ -330,20 +330,20 @@ fn places_of_frameworks(config: &Config, connector: &str) -> impl Iterator<Item 
 
 /// Returns the exchanges and queues that must exist on a connector's broker, except those that routes declare
 /// themselves.
-fn places(config: &Config, connector: &str) -> Vec<BrokerEntity> {
+fn entities(config: &Config, connector: &str) -> Vec<BrokerEntity> {
     let sources = config.return_routes.iter().map(|route| &route.from).filter(|from| from.connector == connector);
     let routes = config.routes.iter().filter(|route| route.to.connector == connector);
     let refusals = routes.clone().flat_map(Route::refusal_exchanges);
-    let mut places: BTreeSet<_> = routes
+    let mut entities: BTreeSet<_> = routes
         .filter_map(target)
         .chain(refusals.map(|exchange| BrokerEntity::Exchange(exchange.to_owned())))
         .chain(sources.map(|from| BrokerEntity::Queue(from.queue.clone())))
         .collect();
     for queue in config.topology(connector) {
-        places.remove(&BrokerEntity::Queue(queue.name));
+        entities.remove(&BrokerEntity::Queue(queue.name));
         if let Some((exchange, _)) = queue.binding {
-            places.remove(&BrokerEntity::Exchange(exchange));
+            entities.remove(&BrokerEntity::Exchange(exchange));
         }
     }
-    places.into_iter().collect()
+    entities.into_iter().collect()
 }

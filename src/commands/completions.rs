@@ -15,7 +15,7 @@ pub struct CompletionsArgs {
 }
 
 /// Runs `mqbridge completions`, which prints a shell completion script.
-pub fn run(args: &CompletionsArgs, context: &mut CommandContext<'_>) -> Exit {
+pub(crate) fn run(args: &CompletionsArgs, context: &mut CommandContext<'_>) -> Exit {
     // Generate into memory first, because `generate` panics if the pipe is closed.
     let mut script = Vec::new();
     generate(args.shell, &mut Cli::definition(), "mqbridge", &mut script);

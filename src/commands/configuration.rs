@@ -79,7 +79,7 @@ pub fn control_socket(path: &Path, context: &mut CommandContext<'_>) -> Result<P
 }
 
 /// Prints one line for each problem, then the number of errors and warnings.
-pub fn show(problems: &Problems, err: &mut dyn Write) {
+pub(crate) fn show(problems: &Problems, err: &mut dyn Write) {
     let (errors, warnings) = (problems.errors().count(), problems.warnings().count());
     if errors + warnings == 0 {
         return;

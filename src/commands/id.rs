@@ -10,7 +10,7 @@ use super::output::CommandOutput;
 use crate::identity::{Identity, IdentityCard, IdentityError, PrivateKeys};
 
 /// Runs `mqbridge id`, which prints this queue manager's GUID, names and public keys.
-pub fn run(args: &JsonArgs, context: &mut CommandContext<'_>) -> Exit {
+pub(crate) fn run(args: &JsonArgs, context: &mut CommandContext<'_>) -> Exit {
     let config = match load(&args.config.config, context) {
         Ok(config) => config,
         Err(exit) => return exit,

@@ -98,10 +98,10 @@ pub struct RetireArgs {
 /// Runs `mqbridge key`, which manages the keys for decrypting and signing.
 pub(super) async fn run(args: &KeyArgs, context: &mut CommandContext<'_>) -> Exit {
     let now = context.now;
-    let (said, json) = match &args.command {
+    let (output, json) = match &args.command {
         KeyCommand::New(args) => (Ok(new(args).map_err(RotationError::from)), args.json),
         KeyCommand::Show(args) => {
-            (load(&args.config.config, context).map(|config| Ok(KeysView::of(&config)?.said())), args.json)
+            (load(&args.config.config, context).map(|config| Ok(KeysView::of(&config)?.output())), args.json)
         }
         KeyCommand::Rotate(args) => (load(&args.config.config, context).map(|config| rotate(&config, now)), args.json),
         KeyCommand::Retire(args) => return retire::run(args, context).await,
@@ -109,8 +109,8 @@ pub(super) async fn run(args: &KeyArgs, context: &mut CommandContext<'_>) -> Exi
             (load(&args.config.config, context).map(|config| Ok(new_certificate(&config, now)?)), args.json)
         }
     };
-    match said {
-        Ok(said) => conclude(said, json, context),
+    match output {
+        Ok(output) => conclude(output, json, context),
         Err(exit) => exit,
     }
 }
@@ -262,7 +262,7 @@ impl KeysView {
         })
     }
 
-    fn said(&self) -> CommandOutput {
+    fn output(&self) -> CommandOutput {
         let json = serde_json::to_value(self).unwrap_or_default();
         let mut text = String::new();
         // Writing to a string does not fail.

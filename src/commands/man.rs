@@ -24,7 +24,7 @@ pub struct ManualArgs {
 const SECTION: &str = "1";
 
 /// Runs `mqbridge man`, which generates a manual page from each command's help.
-pub fn run(args: &ManualArgs, context: &mut CommandContext<'_>) -> Exit {
+pub(crate) fn run(args: &ManualArgs, context: &mut CommandContext<'_>) -> Exit {
     match write_pages(&args.folder) {
         Ok(files) => {
             for file in files {

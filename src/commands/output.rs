@@ -53,7 +53,7 @@ fn with_json_escapes(text: &str) -> String {
 }
 
 /// The result of a command, as text and as the object that `--json` prints.
-pub struct CommandOutput {
+pub(crate) struct CommandOutput {
     /// The text form, ending with a line feed.
     pub text: String,
     /// The JSON form.
@@ -62,19 +62,19 @@ pub struct CommandOutput {
 
 impl CommandOutput {
     /// Creates the output from its text and JSON forms.
-    pub fn new(text: impl Into<String>, json: Value) -> Self {
+    pub(crate) fn new(text: impl Into<String>, json: Value) -> Self {
         Self { text: text.into(), json }
     }
 
     /// Prints the JSON form if `as_json` is set, otherwise the text.
-    pub fn print(&self, as_json: bool, out: &mut dyn Write) {
+    pub(crate) fn print(&self, as_json: bool, out: &mut dyn Write) {
         // A closed pipe is not an error.
         let _ = if as_json { print_json(&self.json, out) } else { out.write_all(self.text.as_bytes()) };
     }
 }
 
 /// Prints a value as indented JSON.
-pub fn print_json(value: &impl Serialize, out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn print_json(value: &impl Serialize, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "{}", serde_json::to_string_pretty(value).unwrap_or_default())
 }
 
@@ -85,20 +85,20 @@ pub(super) fn json_line(value: &impl Serialize) -> String {
 }
 
 /// Runs a command that prints lines, and prints one JSON object instead: the fields of `more` (which the command may
-/// extend), `done`, and the lines as `said`.
-pub async fn said_as_json<'w>(
+/// extend), `done`, and the lines as `output`.
+pub(crate) async fn output_as_json<'w>(
     mut more: Map<String, Value>,
     context: &mut CommandContext<'w>,
     command: impl AsyncFnOnce(&mut CommandContext<'_>, &mut Map<String, Value>) -> Exit,
 ) -> Exit {
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     let exit = {
         let CommandContext { err, environment, now, .. } = context;
-        let mut inner = CommandContext { out: &mut said, err: &mut **err, environment: *environment, now: *now };
+        let mut inner = CommandContext { out: &mut output, err: &mut **err, environment: *environment, now: *now };
         command(&mut inner, &mut more).await
     };
-    let said = String::from_utf8_lossy(&said);
-    let lines: Vec<&str> = said.lines().filter(|line| !line.is_empty()).collect();
+    let output = String::from_utf8_lossy(&output);
+    let lines: Vec<&str> = output.lines().filter(|line| !line.is_empty()).collect();
     more.insert("done".to_owned(), (exit == Exit::Done).into());
     more.insert("said".to_owned(), json!(lines));
     let _ = print_json(&more, context.out);

@@ -33,7 +33,7 @@ fn level() -> impl TypedValueParser<Value = LogLevel> {
 }
 
 /// Runs `mqbridge reload`.
-pub async fn run(args: &ReloadArgs, context: &mut CommandContext<'_>) -> Exit {
+pub(crate) async fn run(args: &ReloadArgs, context: &mut CommandContext<'_>) -> Exit {
     let path = &args.config.config;
     // Only the socket path is needed here; the running bridge reports other errors.
     let Some(socket) = config::control_socket(path, context.environment) else {

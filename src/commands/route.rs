@@ -170,7 +170,7 @@ fn path_name(text: &str) -> Result<FormatName, String> {
 }
 
 /// Runs `mqbridge route`.
-pub async fn run(args: RouteArgs, context: &mut CommandContext<'_>) -> Exit {
+pub(crate) async fn run(args: RouteArgs, context: &mut CommandContext<'_>) -> Exit {
     match args.command {
         RouteCommand::Explain(args) => run_explain(&args, context).await,
         RouteCommand::Rehearse(args) => args.run(context).await,
@@ -328,14 +328,14 @@ fn difference(config: &Config, report: &Status) -> Option<String> {
         only.join(", ")
     };
     let (new, gone) = (only(&files, &running), only(&running, &files));
-    let said = match (new.is_empty(), gone.is_empty()) {
+    let text = match (new.is_empty(), gone.is_empty()) {
         (true, true) => return None,
         (false, true) => format!("it does not have {new}"),
         (true, false) => format!("it still has {gone}"),
         (false, false) => format!("it does not have {new}, and still has {gone}"),
     };
     Some(format!(
-        "the routes of the running bridge differ from the files: {said}; run \"mqbridge reload\" to apply the \
+        "the routes of the running bridge differ from the files: {text}; run \"mqbridge reload\" to apply the \
          files"
     ))
 }

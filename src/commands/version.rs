@@ -7,7 +7,7 @@ use super::context::{CommandContext, Exit};
 use super::output::CommandOutput;
 use crate::config::connector::KINDS;
 use crate::features;
-pub use crate::version::{COMMIT, RELEASE, VERSION};
+pub(crate) use crate::version::{COMMIT, RELEASE, VERSION};
 
 /// Arguments of `version`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct VersionArgs {
 }
 
 /// Runs `mqbridge version`, which prints the version, commit and features.
-pub fn run(args: &VersionArgs, context: &mut CommandContext<'_>) -> Exit {
+pub(crate) fn run(args: &VersionArgs, context: &mut CommandContext<'_>) -> Exit {
     let missing = features::missing();
     let features: Vec<_> = KINDS.iter().map(|kind| kind.name).filter(|name| !missing.contains(name)).collect();
     let json = json!({ "version": RELEASE, "commit": COMMIT, "features": features, "built_without": missing });

@@ -15,9 +15,9 @@ pub(crate) mod reading;
 mod routes;
 mod validated;
 
-pub use self::connector::uri_source::{AmqpUri, UriSource};
-pub use self::connector::{ClientCertificate, ConnectorConfig, TlsFiles};
-pub(crate) use self::connector::{ManagementConfig, TargetForm};
+pub(crate) use self::connector::uri_source::AmqpUri;
+pub use self::connector::uri_source::UriSource;
+pub(crate) use self::connector::{ConnectorConfig, ManagementConfig, TargetForm};
 pub(crate) use self::describing::brokers::Brokers;
 pub use self::describing::changes::{ActiveConfig, FileFingerprints};
 pub use self::loading::load::load;
@@ -29,34 +29,34 @@ pub(crate) use self::main_file::addresses::Addresses;
 pub(crate) use self::main_file::directory::USUAL_DIRECTORY;
 pub use self::main_file::directory::{DirectoryConfig, LdapConfig, LdapSecurity, LdapUri, Password, PasswordSource};
 pub(crate) use self::main_file::foreign::{ForeignComputer, ForeignComputers};
-pub use self::main_file::process::{
-    AdminConfig, HttpConfig, KeyCacheConfig, KeysConfig, LogConfig, LogFormat, LogLevel, ParseLogLevelError,
-    QueueManagerConfig, StoreConfig,
-};
-pub use self::names::queue_name::check_sub_queue;
-pub(crate) use self::names::routing_key::BODY_CLASS;
-pub use self::names::routing_key::{BadRoutingKey, Placeholder, RoutingKeyTemplate};
-pub use self::reading::files::{FileUse, NamedFile};
-pub(crate) use self::reading::key_files::private_key;
-pub use self::reading::key_files::read_trust;
-pub use self::reading::problem::{Problem, Problems, Severity};
+pub use self::main_file::process::{HttpConfig, LogConfig, LogFormat, LogLevel};
+pub(crate) use self::main_file::process::{KeyCacheConfig, KeysConfig, QueueManagerConfig};
+pub(crate) use self::names::queue_name::check_sub_queue;
+pub use self::names::routing_key::Placeholder;
+pub(crate) use self::names::routing_key::{BODY_CLASS, RoutingKeyTemplate};
+pub(crate) use self::reading::files::FileUse;
+pub(crate) use self::reading::key_files::{private_key, read_trust};
+pub(crate) use self::reading::problem::Severity;
+pub use self::reading::problem::{Problem, Problems};
 pub(crate) use self::reading::secrets::Secret;
-pub use self::reading::values::{ParseQuantityError, parse_size, parse_time};
-pub use self::routes::amqp_target::{AmqpTarget, ExtensionPolicy};
-pub(crate) use self::routes::body::BodyReading;
-pub use self::routes::body::{BodyConversion, BodyPolicy};
+pub(crate) use self::reading::values::{ParseQuantityError, parse_time};
+pub(crate) use self::routes::amqp_target::AmqpTarget;
+pub use self::routes::amqp_target::ExtensionPolicy;
+pub(crate) use self::routes::body::{BodyConversion, BodyPolicy, BodyReading};
 pub use self::routes::framework::{Framework, Unpack};
 pub(crate) use self::routes::ledger::{LEDGER_BYTES, unopened_ledger};
-pub use self::routes::msmq_source::{Accepts, Acknowledge, Authenticate, Expiry, MsmqSource, OnQuota, Privacy};
+pub use self::routes::msmq_source::{Accepts, Authenticate, Expiry, OnQuota, Privacy};
+pub(crate) use self::routes::msmq_source::{Acknowledge, MsmqSource};
 pub use self::routes::on_failure::{FailureDestination, Unroutable};
 pub(crate) use self::routes::properties::{AmqpProperties, Correlation, fill};
 pub(crate) use self::routes::replies::ResponseQueue;
-pub use self::routes::return_route::{
-    AckWanted, AmqpSource, Delivery, Destination, MsmqTarget, Protection, ReturnRoute, check_sendable,
+pub(crate) use self::routes::return_route::{
+    AckWanted, AmqpSource, Delivery, Destination, Protection, ReturnRoute, check_sendable,
 };
-pub use self::routes::route::{Reseal, ResealForm, Route, SecurityMode};
+pub(crate) use self::routes::route::{Reseal, ResealForm};
+pub use self::routes::route::{Route, SecurityMode};
 pub use self::routes::senders::Senders;
 pub(crate) use self::routes::signing::{SignAs, SigningOptions};
-pub(crate) use self::routes::strength::ciphers_line;
-pub use self::routes::strength::{CipherChoice, Hash, Signature};
+pub use self::routes::strength::Signature;
+pub(crate) use self::routes::strength::{CipherChoice, Hash, ciphers_line};
 pub use self::validated::Config;

@@ -37,7 +37,7 @@ pub(super) struct ReloadTask {
     /// Installs reloaded keys in the bridge.
     pub(super) slots: KeySlots,
     /// Applies changes to routes and connectors.
-    pub(super) refit: Reloader,
+    pub(super) reloader: Reloader,
     pub(super) view: Arc<BridgeView>,
     /// The log, whose level may change.
     pub(super) log: LogHandle,
@@ -119,8 +119,8 @@ impl ReloadTask {
         let next = match self.read(file.clone()).await {
             Ok(next) => next,
             Err(problems) => {
-                self.refit.counters().reloaded(false);
-                self.refit.counters().set_reload_failure(problems.errors().next().map(reload_failure));
+                self.reloader.counters().reloaded(false);
+                self.reloader.counters().set_reload_failure(problems.errors().next().map(reload_failure));
                 for problem in problems.errors().take(PROBLEMS_SHOWN) {
                     tracing::error!(
                         event = "config_not_reloaded", file = %problem.file.display(), key = problem.key.as_deref(),
@@ -160,7 +160,7 @@ impl ReloadTask {
             private_keys = KeyUse::summary(&self.view.key_use()),
             "reloaded the keys that decrypt messages"
         );
-        let changes = self.refit.carry_out(plan).await?;
+        let changes = self.reloader.carry_out(plan).await?;
         let level = next.config.log.level;
         let names_before = self.in_force.config.queue_manager.accept_as.clone();
         let waiting = self.in_force.take_over(next);
@@ -173,8 +173,8 @@ impl ReloadTask {
                 "this setting has changed, but takes effect only at the next start"
             );
         }
-        self.refit.counters().set_reload_failure(None);
-        self.refit.counters().reloaded(true);
+        self.reloader.counters().set_reload_failure(None);
+        self.reloader.counters().reloaded(true);
         let routes = &changes.routes;
         tracing::info!(
             event = "config_reloaded",
@@ -223,7 +223,7 @@ impl ReloadTask {
             directory,
         };
         let sorted = |found| Problems::sorted(found, &config.source_files);
-        let plan = self.refit.plan(renewal).await.map_err(sorted)?;
+        let plan = self.reloader.plan(renewal).await.map_err(sorted)?;
         // Load the keys last, because that may create a certificate.
         let (keys, files) = (self.keys.with_routes_of(config), config.keys.clone());
         let source = keys.clone();

@@ -22,13 +22,13 @@ use lru::LruCache;
 use mqbridge_backoff::Exponential;
 use msmq::Moment;
 use msmq::net::Clock;
-use msmq::wire::{Guid, SenderId, Sid};
+use msmq::wire::{Guid, SenderId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
 use super::{
-    AccountState, Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User,
-    UserDetail, UserKey, UserQuery,
+    AccountState, Answer, CacheMode, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User, UserKey,
+    UserQuery,
 };
 
 /// A caching wrapper around a directory. Cheap to clone; clones share the cache.
@@ -168,7 +168,7 @@ impl CachedDirectory {
         &self,
         shelf: &Arc<LookupCache<K, T>>,
         key: K,
-        wanted: Freshness,
+        wanted: CacheMode,
         ask: impl FnOnce(Arc<dyn Directory>, K) -> BoxFuture<'static, Answer<T>> + Send + 'static,
     ) -> Answer<T>
     where
@@ -237,80 +237,59 @@ impl Directory for CachedDirectory {
         self.behind.names_of_groups(user)
     }
 
-    fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
-        Box::pin(self.user(UserQuery::by_sid(sid, UserDetail::All), Freshness::Kept))
-    }
-
-    fn user_by_sid_anew<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
-        Box::pin(self.user(UserQuery::by_sid(sid, UserDetail::All), Freshness::New))
-    }
-
-    fn user_for<'a>(&'a self, query: &'a UserQuery, anew: bool) -> BoxFuture<'a, Answer<User>> {
-        Box::pin(self.user(query.clone(), if anew { Freshness::New } else { Freshness::Kept }))
+    fn user<'a>(&'a self, query: &'a UserQuery, mode: CacheMode) -> BoxFuture<'a, Answer<User>> {
+        Box::pin(self.cached_user(query.clone(), mode))
     }
 
     fn lacks_machine<'a>(&'a self, name: &'a str) -> BoxFuture<'a, bool> {
         let ask = |behind: Arc<dyn Directory>, name: String| -> BoxFuture<'static, _> {
             Box::pin(async move { Ok((!behind.lacks_machine(&name).await).then(Arc::default)) })
         };
-        let answer = self.answer(&self.possible_machines, name.to_lowercase(), Freshness::Kept, ask);
+        let answer = self.answer(&self.possible_machines, name.to_lowercase(), CacheMode::Cached, ask);
         Box::pin(async { answer.await == Ok(None) })
     }
 
-    fn account_state<'a>(&'a self, sender: &'a SenderId, anew: bool) -> BoxFuture<'a, Answer<AccountState>> {
+    fn account_state<'a>(&'a self, sender: &'a SenderId, mode: CacheMode) -> BoxFuture<'a, Answer<AccountState>> {
         let ask = move |behind: Arc<dyn Directory>, sender: SenderId| -> BoxFuture<'static, _> {
-            Box::pin(async move { behind.account_state(&sender, anew).await })
+            Box::pin(async move { behind.account_state(&sender, mode).await })
         };
-        let wanted = if anew { Freshness::New } else { Freshness::Kept };
-        Box::pin(self.answer(&self.account_states, sender.clone(), wanted, ask))
+        Box::pin(self.answer(&self.account_states, sender.clone(), mode, ask))
     }
 
-    fn user_by_certificate(&self, digest: CertificateDigest) -> BoxFuture<'_, Answer<User>> {
-        Box::pin(self.user(UserQuery::by_certificate(digest, UserDetail::All), Freshness::Kept))
-    }
-
-    fn machine_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {
-        Box::pin(self.machine(guid, Freshness::Kept))
-    }
-
-    fn machine_by_guid_anew(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {
-        Box::pin(self.machine(guid, Freshness::New))
+    fn machine_by_guid(&self, guid: Guid, mode: CacheMode) -> BoxFuture<'_, Answer<Machine>> {
+        Box::pin(self.machine(guid, mode))
     }
 
     fn machine_by_name<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Answer<Machine>> {
         let ask = |behind: Arc<dyn Directory>, name: String| -> BoxFuture<'static, _> {
             Box::pin(async move { behind.machine_by_name(&name).await })
         };
-        Box::pin(self.answer(&self.machines_by_name, name.to_lowercase(), Freshness::Kept, ask))
+        Box::pin(self.answer(&self.machines_by_name, name.to_lowercase(), CacheMode::Cached, ask))
     }
 
     fn machine_of_queue(&self, queue: Guid) -> BoxFuture<'_, Answer<Machine>> {
         let ask = |behind: Arc<dyn Directory>, queue| -> BoxFuture<'static, _> {
             Box::pin(async move { behind.machine_of_queue(queue).await })
         };
-        Box::pin(self.answer(&self.machines_by_queue, queue, Freshness::Kept, ask))
+        Box::pin(self.answer(&self.machines_by_queue, queue, CacheMode::Cached, ask))
     }
 
     fn queue_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Queue>> {
         let ask = |behind: Arc<dyn Directory>, guid| -> BoxFuture<'static, _> {
             Box::pin(async move { behind.queue_by_guid(guid).await })
         };
-        Box::pin(self.answer(&self.queues_by_guid, guid, Freshness::Kept, ask))
+        Box::pin(self.answer(&self.queues_by_guid, guid, CacheMode::Cached, ask))
     }
 
-    fn queue_by_path<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>> {
-        Box::pin(self.queue(path, Freshness::Kept))
-    }
-
-    fn queue_by_path_anew<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>> {
-        Box::pin(self.queue(path, Freshness::New))
+    fn queue_by_path<'a>(&'a self, path: &'a PathName, mode: CacheMode) -> BoxFuture<'a, Answer<Queue>> {
+        Box::pin(self.queue(path, mode))
     }
 }
 
 impl CachedDirectory {
-    async fn user(&self, query: UserQuery, wanted: Freshness) -> Answer<User> {
+    async fn cached_user(&self, query: UserQuery, wanted: CacheMode) -> Answer<User> {
         let ask = |behind: Arc<dyn Directory>, query: UserQuery| -> BoxFuture<'static, _> {
-            Box::pin(async move { behind.user_for(&query, false).await })
+            Box::pin(async move { behind.user(&query, CacheMode::Cached).await })
         };
         let cache = match query.key {
             UserKey::Sid(_) => &self.users_by_sid,
@@ -319,29 +298,20 @@ impl CachedDirectory {
         self.answer(cache, query, wanted, ask).await
     }
 
-    async fn machine(&self, guid: Guid, wanted: Freshness) -> Answer<Machine> {
+    async fn machine(&self, guid: Guid, wanted: CacheMode) -> Answer<Machine> {
         let ask = |behind: Arc<dyn Directory>, guid| -> BoxFuture<'static, _> {
-            Box::pin(async move { behind.machine_by_guid(guid).await })
+            Box::pin(async move { behind.machine_by_guid(guid, CacheMode::Cached).await })
         };
         self.answer(&self.machines_by_guid, guid, wanted, ask).await
     }
 
-    async fn queue(&self, path: &PathName, wanted: Freshness) -> Answer<Queue> {
+    async fn queue(&self, path: &PathName, wanted: CacheMode) -> Answer<Queue> {
         let asked_for = path.clone();
         let ask = move |behind: Arc<dyn Directory>, _| -> BoxFuture<'static, _> {
-            Box::pin(async move { behind.queue_by_path(&asked_for).await })
+            Box::pin(async move { behind.queue_by_path(&asked_for, CacheMode::Cached).await })
         };
         self.answer(&self.queues_by_path, path.identity(), wanted, ask).await
     }
-}
-
-/// How fresh a lookup result must be.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Freshness {
-    /// Any unexpired cached result.
-    Kept,
-    /// A fresh result, subject to the refresh rate limit.
-    New,
 }
 
 /// When a cached result was requested, for deciding whether to refresh it.
@@ -354,14 +324,14 @@ struct ResultAge {
 
 impl ResultAge {
     /// Returns whether the result is fresh enough. One that has already caused a refusal is refreshed less often.
-    fn serves(self, wanted: Freshness, now: Moment) -> bool {
+    fn serves(self, wanted: CacheMode, now: Moment) -> bool {
         let stays_new_for = if self.has_refused { BETWEEN_REFUSALS } else { FRESH_AGE };
-        wanted == Freshness::Kept || self.asked_at + stays_new_for > now
+        wanted == CacheMode::Cached || self.asked_at + stays_new_for > now
     }
 
     /// Records whether the result was used to confirm a refusal.
-    fn note(&mut self, wanted: Freshness) {
-        self.has_refused |= wanted == Freshness::New;
+    fn note(&mut self, wanted: CacheMode) {
+        self.has_refused |= wanted == CacheMode::Fresh;
     }
 }
 
@@ -371,7 +341,7 @@ struct LookupCache<K: Eq + Hash, T> {
     clock: Clock,
     /// Limits concurrent lookups.
     turns: Arc<Semaphore>,
-    places: Mutex<CacheState<K, T>>,
+    state: Mutex<CacheState<K, T>>,
     hits: AtomicU64,
     misses: AtomicU64,
     lookups: AtomicU64,
@@ -420,26 +390,26 @@ enum CacheProbe<T> {
 impl<K: Clone + Eq + Hash, T> LookupCache<K, T> {
     fn new(lifetime: Duration, clock: Clock, turns: &Arc<Semaphore>) -> Self {
         let turns = Arc::clone(turns);
-        let places = CacheState { entries: LruCache::new(ENTRIES), others: LruCache::new(OTHERS), number: 0 };
+        let state = CacheState { entries: LruCache::new(ENTRIES), others: LruCache::new(OTHERS), number: 0 };
         let zero = || AtomicU64::new(0);
-        Self { lifetime, clock, turns, places: Mutex::new(places), hits: zero(), misses: zero(), lookups: zero() }
+        Self { lifetime, clock, turns, state: Mutex::new(state), hits: zero(), misses: zero(), lookups: zero() }
     }
 
-    fn look(&self, key: &K, wanted: Freshness) -> CacheProbe<T> {
+    fn look(&self, key: &K, wanted: CacheMode) -> CacheProbe<T> {
         let now = self.clock.now();
-        let mut places = self.places();
-        if let Some(entry) = places.entries.get_mut(key) {
+        let mut state = self.state();
+        if let Some(entry) = state.entries.get_mut(key) {
             if entry.until > now && entry.age.serves(wanted, now) {
                 entry.age.note(wanted);
                 self.hits.fetch_add(1, Ordering::Relaxed);
                 return CacheProbe::Answer(Ok(Some(Arc::clone(&entry.what))));
             }
             if entry.until <= now {
-                places.entries.pop(key);
+                state.entries.pop(key);
             }
         }
         let mut failures = 0;
-        match places.others.get_mut(key) {
+        match state.others.get_mut(key) {
             Some(LookupState::Absent { until, age }) if *until > now && age.serves(wanted, now) => {
                 age.note(wanted);
                 self.hits.fetch_add(1, Ordering::Relaxed);
@@ -461,42 +431,42 @@ impl<K: Clone + Eq + Hash, T> LookupCache<K, T> {
         }
         self.misses.fetch_add(1, Ordering::Relaxed);
         self.lookups.fetch_add(1, Ordering::Relaxed);
-        places.number += 1;
-        let number = places.number;
+        state.number += 1;
+        let number = state.number;
         let (sender, pending) = watch::channel(None);
-        places.others.put(key.clone(), LookupState::Asked { number, failures, pending });
+        state.others.put(key.clone(), LookupState::Asked { number, failures, pending });
         CacheProbe::Nothing { number, failures, sender }
     }
 
     /// Caches a result, unless the cache was cleared after the lookup started.
-    fn keep(&self, key: K, number: u64, asked_at: Moment, wanted: Freshness, failures: u32, answer: &Answer<T>) {
-        let mut places = self.places();
-        if !matches!(places.others.peek(&key), Some(LookupState::Asked { number: current, .. }) if *current == number) {
+    fn keep(&self, key: K, number: u64, asked_at: Moment, wanted: CacheMode, failures: u32, answer: &Answer<T>) {
+        let mut state = self.state();
+        if !matches!(state.others.peek(&key), Some(LookupState::Asked { number: current, .. }) if *current == number) {
             return;
         }
-        places.others.pop(&key);
-        let age = ResultAge { asked_at, has_refused: wanted == Freshness::New };
+        state.others.pop(&key);
+        let age = ResultAge { asked_at, has_refused: wanted == CacheMode::Fresh };
         match answer {
             Ok(Some(what)) => {
                 let until = asked_at + self.lifetime;
-                places.entries.put(key, CacheEntry { until, age, what: Arc::clone(what) });
+                state.entries.put(key, CacheEntry { until, age, what: Arc::clone(what) });
             }
             Ok(None) => {
-                places.entries.pop(&key);
-                places.others.put(key, LookupState::Absent { until: asked_at + ABSENT, age });
+                state.entries.pop(&key);
+                state.others.put(key, LookupState::Absent { until: asked_at + ABSENT, age });
             }
             Err(why) => {
                 let rest = BACKOFF.delay(failures.saturating_add(1));
                 let (until, failures) = (self.clock.now() + rest, failures.saturating_add(1));
-                places.others.put(key, LookupState::Failed { until, failures, why: why.clone() });
+                state.others.put(key, LookupState::Failed { until, failures, why: why.clone() });
             }
         }
     }
 
     fn forget(&self) {
-        let mut places = self.places();
-        places.entries.clear();
-        places.others.clear();
+        let mut state = self.state();
+        state.entries.clear();
+        state.others.clear();
     }
 
     fn counts(&self) -> CacheCounts {
@@ -504,7 +474,7 @@ impl<K: Clone + Eq + Hash, T> LookupCache<K, T> {
         CacheCounts { hits: read(&self.hits), misses: read(&self.misses), lookups: read(&self.lookups) }
     }
 
-    fn places(&self) -> MutexGuard<'_, CacheState<K, T>> {
-        self.places.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, CacheState<K, T>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -8,7 +8,7 @@ use md5::{Digest, Md5};
 use msmq::wire::{Guid, QueuePath, Sid};
 
 pub(super) use crate::config::names::machine_address::is_host_name;
-pub use crate::config::names::machine_address::{Host, MachineAddress, ParseMachineAddressError};
+pub use crate::config::names::machine_address::{Host, MachineAddress};
 use crate::config::names::queue_name::check_name;
 use crate::security::{AccessList, Cipher, Hex, Provider, PublicKey};
 

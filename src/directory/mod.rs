@@ -14,13 +14,13 @@
 //! * [`registration`]: the objects that a queue manager needs there, and the changes that create them.
 
 mod account_state;
-pub mod cached;
+pub(crate) mod cached;
 mod entries;
-pub mod file;
+pub(crate) mod file;
 mod health;
-pub mod ldap;
-pub mod published;
-pub mod registration;
+pub(crate) mod ldap;
+pub(crate) mod published;
+pub(crate) mod registration;
 mod registration_status;
 mod remedy;
 mod user_query;
@@ -31,17 +31,25 @@ use std::sync::Arc;
 
 pub(crate) use account_state::AccountRules;
 pub use account_state::AccountState;
+pub(crate) use entries::NoKey;
 pub use entries::{
-    CertificateDigest, Host, Machine, MachineAddress, NoKey, NotAPathName, ParseMachineAddressError, PathName,
-    PrivacyLevel, PublicKeys, Queue, User, digest,
+    CertificateDigest, Host, Machine, MachineAddress, PathName, PrivacyLevel, PublicKeys, Queue, User, digest,
 };
 use futures_util::future::BoxFuture;
-pub use health::{DirectoryHealth, Reachability};
-use msmq::wire::{Guid, SenderId, Sid};
-pub use registration_status::RegistrationStatus;
+pub(crate) use health::{DirectoryHealth, Reachability};
+use msmq::wire::{Guid, SenderId};
+pub(crate) use registration_status::RegistrationStatus;
 pub(crate) use remedy::{remedy_for_unknown_destination, remedy_for_unknown_machine};
-pub use user_query::UserQuery;
-pub(crate) use user_query::{UserDetail, UserKey};
+pub use user_query::{UserDetail, UserKey, UserQuery};
+
+/// Whether a cached result may answer a lookup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CacheMode {
+    /// Any unexpired result will do.
+    Cached,
+    /// Ask again, as far as the rate limit allows. Use this before refusing a message because of a result.
+    Fresh,
+}
 
 /// A source of users, machines and queues.
 ///
@@ -68,14 +76,11 @@ pub trait Directory: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Looks up a user by security identifier.
-    fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>>;
-
-    /// Looks up the user for whom a certificate is registered.
-    fn user_by_certificate(&self, digest: CertificateDigest) -> BoxFuture<'_, Answer<User>>;
+    /// Looks up a user, but may leave out the groups and names that `query` does not need.
+    fn user<'a>(&'a self, query: &'a UserQuery, mode: CacheMode) -> BoxFuture<'a, Answer<User>>;
 
     /// Looks up a machine by its queue manager's GUID.
-    fn machine_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>>;
+    fn machine_by_guid(&self, guid: Guid, mode: CacheMode) -> BoxFuture<'_, Answer<Machine>>;
 
     /// Looks up a machine by computer name; its addresses do not match.
     fn machine_by_name<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Answer<Machine>>;
@@ -84,39 +89,10 @@ pub trait Directory: Send + Sync + fmt::Debug {
     fn queue_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Queue>>;
 
     /// Looks up a queue by path name.
-    fn queue_by_path<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>>;
+    fn queue_by_path<'a>(&'a self, path: &'a PathName, mode: CacheMode) -> BoxFuture<'a, Answer<Queue>>;
 
-    /// Like [`user_by_sid`](Self::user_by_sid), but refreshes a cached result. Call it before refusing a message
-    /// because of the result. Refreshes are rate-limited.
-    fn user_by_sid_anew<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
-        self.user_by_sid(sid)
-    }
-
-    /// Like `machine_by_guid`, but refreshes a cached result.
-    fn machine_by_guid_anew(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {
-        self.machine_by_guid(guid)
-    }
-
-    /// Like `queue_by_path`, but refreshes a cached result.
-    fn queue_by_path_anew<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>> {
-        self.queue_by_path(path)
-    }
-
-    /// Looks up whether a user, or the computer of a queue manager, may log on. `anew` refreshes a cached result. The
-    /// default suits a directory that restricts no account; one that wraps another must forward the call.
-    fn account_state<'a>(&'a self, _sender: &'a SenderId, _anew: bool) -> BoxFuture<'a, Answer<AccountState>> {
-        Box::pin(async { Ok(None) })
-    }
-
-    /// Looks up a user, but may leave out the groups and names that `query` does not need. `anew` refreshes a cached
-    /// result. The default returns the whole entry.
-    fn user_for<'a>(&'a self, query: &'a UserQuery, anew: bool) -> BoxFuture<'a, Answer<User>> {
-        match &query.key {
-            UserKey::Sid(sid) if anew => self.user_by_sid_anew(sid),
-            UserKey::Sid(sid) => self.user_by_sid(sid),
-            UserKey::Certificate(digest) => self.user_by_certificate(*digest),
-        }
-    }
+    /// Looks up whether a user, or the computer of a queue manager, may log on. `None` means that nothing restricts it.
+    fn account_state<'a>(&'a self, sender: &'a SenderId, mode: CacheMode) -> BoxFuture<'a, Answer<AccountState>>;
 
     /// Looks up the machine that has the queue of a `PUBLIC=guid` format name.
     fn machine_of_queue(&self, queue: Guid) -> BoxFuture<'_, Answer<Machine>> {
@@ -149,7 +125,7 @@ pub(crate) async fn optional_machine(directory: &dyn Directory, name: &str) -> A
 
 /// Like [`optional_machine`], for a queue.
 pub(crate) async fn optional_queue(directory: &dyn Directory, path: &PathName) -> Answer<Queue> {
-    match directory.queue_by_path(path).await {
+    match directory.queue_by_path(path, CacheMode::Cached).await {
         Err(_) if directory.lacks_machine(&path.machine).await => Ok(None),
         answer => answer,
     }

@@ -6,7 +6,7 @@ use super::{Machine, PathName, Queue};
 
 /// Whether one of the bridge's own objects is registered in an external directory with the expected GUID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RegistrationStatus {
+pub(crate) enum RegistrationStatus {
     /// The object is registered with the bridge's GUID for it.
     Agrees,
     /// The object is registered with this other GUID.
@@ -17,7 +17,7 @@ pub enum RegistrationStatus {
 
 impl RegistrationStatus {
     /// Compares a public queue's directory entry with its local GUID, `ours`.
-    pub fn of_queue(found: Option<&Queue>, ours: Guid) -> Self {
+    pub(crate) fn of_queue(found: Option<&Queue>, ours: Guid) -> Self {
         match found {
             None => Self::Missing,
             Some(queue) => queue.guid.map_or(Self::Agrees, |guid| Self::of(guid, ours)),
@@ -25,7 +25,7 @@ impl RegistrationStatus {
     }
 
     /// Compares the queue manager's directory entry with its local GUID, `ours`.
-    pub fn of_manager(found: Option<&Machine>, ours: Guid) -> Self {
+    pub(crate) fn of_manager(found: Option<&Machine>, ours: Guid) -> Self {
         found.map_or(Self::Missing, |machine| Self::of(machine.guid, ours))
     }
 
@@ -34,7 +34,7 @@ impl RegistrationStatus {
     }
 
     /// Describes the problem with the queue `path` and its remedy, if there is one.
-    pub fn complaint_of_queue(self, path: &PathName, ours: Guid) -> Option<String> {
+    pub(crate) fn complaint_of_queue(self, path: &PathName, ours: Guid) -> Option<String> {
         match self {
             Self::Agrees => None,
             Self::Differs(guid) => Some(format!(
@@ -54,7 +54,7 @@ impl RegistrationStatus {
 
     /// Describes the problem with the queue manager `name` and its remedy, if there is one. A missing entry is not a
     /// problem, because senders do not need it.
-    pub fn complaint_of_manager(self, name: &str, ours: Guid) -> Option<String> {
+    pub(crate) fn complaint_of_manager(self, name: &str, ours: Guid) -> Option<String> {
         match self {
             Self::Agrees | Self::Missing => None,
             Self::Differs(guid) => Some(format!(

@@ -9,18 +9,25 @@ use crate::security::AccessList;
 /// Selects a user, and the parts of its entry that the bridge needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct UserQuery {
-    pub(crate) key: UserKey,
-    pub(crate) detail: UserDetail,
+    /// Which user.
+    pub key: UserKey,
+    /// How much of its entry.
+    pub detail: UserDetail,
 }
 
+/// What identifies a user.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum UserKey {
+pub enum UserKey {
+/// Its security identifier.
     Sid(Sid),
+/// A certificate that is registered for it.
     Certificate(CertificateDigest),
 }
 
+/// A part of a user's entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum UserDetail {
+pub enum UserDetail {
+/// The whole entry.
     All,
     /// The SID and the certificates.
     Certificates,
@@ -29,11 +36,13 @@ pub(crate) enum UserDetail {
 }
 
 impl UserQuery {
-    pub(crate) fn by_sid(sid: &Sid, detail: UserDetail) -> Self {
+/// Selects a user by its security identifier.
+    pub fn by_sid(sid: &Sid, detail: UserDetail) -> Self {
         Self { key: UserKey::Sid(sid.clone()), detail }
     }
 
-    pub(crate) const fn by_certificate(digest: CertificateDigest, detail: UserDetail) -> Self {
+/// Selects the user for whom a certificate is registered.
+    pub const fn by_certificate(digest: CertificateDigest, detail: UserDetail) -> Self {
         Self { key: UserKey::Certificate(digest), detail }
     }
 }

@@ -13,7 +13,7 @@ use crate::security::{Provider, PublicKey};
 
 /// Returns all errors and warnings for the state directory. Missing files are not reported, because they are created at
 /// startup. Files that the configuration names have already been checked.
-pub fn inspect_state(config: &Config) -> Vec<Problem> {
+pub(crate) fn inspect_state(config: &Config) -> Vec<Problem> {
     let state_dir = &config.queue_manager.state_dir;
     let problem = |severity, key: &str, text: String| Problem {
         severity,

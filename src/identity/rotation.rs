@@ -120,17 +120,17 @@ pub enum RotationError {
 /// Exclusive lock on the keys and certificate. Hold it to change them or to read them consistently, because a rotation
 /// replaces the key before the certificate.
 #[derive(Debug)]
-pub struct KeyLock(#[expect(dead_code, reason = "the lock is held as long as the file is open")] File);
+pub(crate) struct KeyLock(#[expect(dead_code, reason = "the lock is held as long as the file is open")] File);
 
 impl KeyLock {
     /// Lock timeout for a command, in tenths of a second.
-    pub const COMMAND: u32 = 10;
+    pub(crate) const COMMAND: u32 = 10;
     /// Lock timeout for the running bridge, in tenths of a second. Longer than key generation takes, because a failed
     /// reload is not retried.
-    pub const BRIDGE: u32 = 100;
+    pub(crate) const BRIDGE: u32 = 100;
 
     /// Acquires the lock, blocking for at most `tenths` tenths of a second.
-    pub fn wait(state_dir: &Path, tenths: u32) -> Result<Self, IdentityError> {
+    pub(crate) fn wait(state_dir: &Path, tenths: u32) -> Result<Self, IdentityError> {
         let path = state_dir.join(IDENTITY_FILE);
         let file = File::open(&path).map_err(|why| match why.kind() {
             io::ErrorKind::NotFound => IdentityError::Absent(state_dir.to_owned()),
@@ -236,7 +236,7 @@ impl LastCopy {
 }
 
 /// Generates a key and writes it to a new file that only its owner can read.
-pub fn new_key_file<R: CryptoRng>(path: &Path, random: &mut R) -> Result<PublicKey, IdentityError> {
+pub(crate) fn new_key_file<R: CryptoRng>(path: &Path, random: &mut R) -> Result<PublicKey, IdentityError> {
     let failed = |why| IdentityError::Key { path: path.to_owned(), why };
     let unwritten = |why| IdentityError::Write { path: path.to_owned(), why };
     let Some(name) = path.file_name().and_then(|name| name.to_str()) else {

@@ -143,7 +143,7 @@ impl BadSignature {
 
 /// A message's raw signature, and the versions that it may have.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CarriedSignature {
+pub(crate) struct CarriedSignature {
     /// The signature as on the wire.
     pub value: Bytes,
     /// The candidate versions, in the order of preference.
@@ -153,7 +153,7 @@ pub struct CarriedSignature {
 impl CarriedSignature {
     /// Returns the signature from the security header, else from the multi-queue header (MS-MQQB 3.1.5.8.3; A-22
     /// and A-53 in `docs/development/spec-notes.md`).
-    pub fn of(message: &UserMessage) -> Option<Self> {
+    pub(crate) fn of(message: &UserMessage) -> Option<Self> {
         use SignatureVersion::{V1, V2, V3};
         let header = message.security.as_ref().map(|security| &security.signature.data);
         let header = header.filter(|value| !value.is_empty());
@@ -176,7 +176,7 @@ impl CarriedSignature {
 /// An unverified signature whose certificate parses, and whose key and hash algorithm satisfy the policy. Only
 /// [`SignatureClaim::of`] creates it.
 #[derive(Clone, Debug)]
-pub struct SignatureClaim {
+pub(crate) struct SignatureClaim {
     signature: CarriedSignature,
     certificate: Certificate,
     hash: HashAlgorithm,
@@ -187,7 +187,7 @@ pub struct SignatureClaim {
 /// A signature from which the certificate's key recovered one or two hashes, not yet compared with the message. Only
 /// [`SignatureClaim::open`] creates it. It needs no plaintext, so forged signatures are refused before any decryption.
 #[derive(Clone, Debug)]
-pub struct RecoveredSignature {
+pub(crate) struct RecoveredSignature {
     claim: SignatureClaim,
     signed: Vec<SignedHash>,
 }
@@ -195,7 +195,7 @@ pub struct RecoveredSignature {
 impl SignatureClaim {
     /// Extracts the signature of `message` and checks it against the policy. Returns `None` if the message is not
     /// signed.
-    pub fn of(message: &UserMessage, policy: &SignaturePolicy) -> Result<Option<Self>, BadSignature> {
+    pub(crate) fn of(message: &UserMessage, policy: &SignaturePolicy) -> Result<Option<Self>, BadSignature> {
         Self::with_parser(message, policy, |der| Certificate::from_der(der.clone()))
     }
 
@@ -233,13 +233,13 @@ impl SignatureClaim {
     }
 
     /// Returns the claimed signer's certificate.
-    pub const fn certificate(&self) -> &Certificate {
+    pub(crate) const fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
     /// Recovers the signed hash with the certificate's key. Costs one or two RSA operations, or up to four if the field
     /// may hold two signatures.
-    pub fn open(self) -> Result<RecoveredSignature, BadSignature> {
+    pub(crate) fn open(self) -> Result<RecoveredSignature, BadSignature> {
         let signed = SignedHash::open_all(&self.signature.value, self.certificate.key(), self.hash)?;
         Ok(RecoveredSignature { claim: self, signed })
     }
@@ -247,7 +247,7 @@ impl SignatureClaim {
 
 impl RecoveredSignature {
     /// Returns the signer's certificate.
-    pub const fn certificate(&self) -> &Certificate {
+    pub(crate) const fn certificate(&self) -> &Certificate {
         &self.claim.certificate
     }
 
@@ -255,7 +255,7 @@ impl RecoveredSignature {
     ///
     /// The hash covers the plaintext. If two plaintexts are possible (RC2 and RC4 with the salts and key lengths of
     /// ), the signature selects one, and `body` is updated to it.
-    pub fn verify(self, message: &UserMessage, body: &mut ClearBody) -> Result<Authenticity, BadSignature> {
+    pub(crate) fn verify(self, message: &UserMessage, body: &mut ClearBody) -> Result<Authenticity, BadSignature> {
         let Self { claim: SignatureClaim { signature, certificate, hash, start, min_version: least }, signed } = self;
         // Try the plaintext, any alternative plaintext, and the ciphertext.
         let ciphertext = message.is_encrypted().then_some(&message.properties.body);

@@ -4,7 +4,6 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use msmq::wire::Guid;
 use rand::TryCryptoRng;
 use rsa::pkcs1v15::SigningKey;
 use rsa::pkcs8::der::asn1::{Any, BitString, UtcTime};
@@ -191,48 +190,6 @@ fn distinguished_name(user: &str, machine: &str) -> rsa::pkcs8::der::Result<Name
         names.push(name);
     }
     Name::from_der(&names.to_der()?)
-}
-
-/// One certificate of a user's list in the directory (MS-MQMQ 2.2.22).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UserCertificate {
-    /// The GUID assigned when the certificate was registered.
-    pub identifier: Guid,
-    /// The certificate, X.509 in DER.
-    pub certificate: Bytes,
-}
-
-impl UserCertificate {
-    /// Decodes MQUSERSIGNCERTS (MS-MQMQ 2.2.21), which must fill `bytes` exactly. Returns `None` if a size is wrong or
-    /// a digest does not match its certificate.
-    pub fn decode_all(bytes: &Bytes) -> Option<Vec<Self>> {
-        let (count, mut rest) = bytes.split_first_chunk()?;
-        let mut all = Vec::new();
-        for _ in 0..u32::from_le_bytes(*count) {
-            let (digest, behind) = rest.split_first_chunk::<16>()?;
-            let (identifier, behind) = behind.split_first_chunk()?;
-            let (size, behind) = behind.split_first_chunk()?;
-            let (certificate, behind) = behind.split_at_checked(u32::from_le_bytes(*size) as usize)?;
-            if *digest != <[u8; 16]>::from(md5::Md5::digest(certificate)) {
-                return None;
-            }
-            all.push(Self { identifier: Guid::from_wire(*identifier), certificate: bytes.slice_ref(certificate) });
-            rest = behind;
-        }
-        rest.is_empty().then_some(all)
-    }
-
-    /// Writes MQUSERSIGNCERTS.
-    pub fn encode_all(all: &[Self]) -> Vec<u8> {
-        let mut out = (all.len() as u32).to_le_bytes().to_vec();
-        for one in all {
-            out.extend_from_slice(&md5::Md5::digest(&one.certificate));
-            out.extend_from_slice(&one.identifier.to_wire());
-            out.extend_from_slice(&(one.certificate.len() as u32).to_le_bytes());
-            out.extend_from_slice(&one.certificate);
-        }
-        out
-    }
 }
 
 /// Shows only the key size and digest, because a certificate's names are untrusted.

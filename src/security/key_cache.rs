@@ -88,7 +88,7 @@ pub enum Lookup {
 
 /// Whether a lookup is the first for its message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LookupKind {
+pub enum LookupKind {
     /// The message has just arrived. The lookup is counted, and a hit shows that the machine still sends.
     Arrival,
     /// The message was looked up before, for example before it was stored. It must not end its own machine's probation.
@@ -118,13 +118,8 @@ impl KeyCache {
     /// Enough for 100,000 machines with two keys each, which they have while they change keys.
     pub(crate) const DEFAULT_MEMORY: u64 = 128 << 20;
 
-    /// Creates an empty cache that is bounded only by `limits`.
-    pub fn new(limits: CacheLimits) -> Self {
-        Self::with_memory(limits, u64::MAX)
-    }
-
     /// Creates an empty cache that also takes at most `memory` bytes.
-    pub(crate) fn with_memory(limits: CacheLimits, memory: u64) -> Self {
+    pub fn new(limits: CacheLimits, memory: u64) -> Self {
         Self {
             shards: Default::default(),
             evicted: Mutex::default(),
@@ -143,11 +138,7 @@ impl KeyCache {
     }
 
     /// Looks up the key of `body`.
-    pub fn look_up(&self, body: &EncryptedBody, now: Moment) -> Lookup {
-        self.look_up_as(body, LookupKind::Arrival, now)
-    }
-
-    pub(crate) fn look_up_as(&self, body: &EncryptedBody, kind: LookupKind, now: Moment) -> Lookup {
+    pub fn look_up(&self, body: &EncryptedBody, kind: LookupKind, now: Moment) -> Lookup {
         if let Some(keys) = self.get(body, kind, now) {
             return Lookup::Hit(keys);
         }
@@ -216,7 +207,7 @@ impl KeyCache {
     }
 
     /// Returns the current statistics.
-    pub fn figures(&self) -> KeyCacheStats {
+    pub fn stats(&self) -> KeyCacheStats {
         // An insertion exceeds the limits until it has evicted.
         let _no_insertion = lock(&self.evicted);
         let (mut hits, mut usage) = (0, Usage::default());

@@ -61,13 +61,6 @@ impl Keyring {
         true
     }
 
-    /// Removes a key from all providers. Returns whether it was present.
-    pub fn retire(&mut self, key: &PublicKey) -> bool {
-        let before = self.keys.len();
-        self.keys.retain(|(_, held)| held.public() != key);
-        self.keys.len() < before
-    }
-
     /// Returns whether this keyring can decrypt everything that `former` can.
     pub fn opens_all_of(&self, former: &Self) -> bool {
         former.keys.iter().all(|(provider, key)| self.of(*provider).any(|held| held.public() == key.public()))

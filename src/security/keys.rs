@@ -47,7 +47,7 @@ pub struct PublicKey {
 
 /// [`PublicKey::fingerprint`] as a number, which identifies a private key without holding it in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct KeyFingerprint(u64);
+pub struct KeyFingerprint(u64);
 
 impl fmt::Display for KeyFingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -58,9 +58,6 @@ impl fmt::Display for KeyFingerprint {
 /// An error in reading, generating or encoding an RSA key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// The key is in PKCS#1 format. No longer returned, because such keys are read.
-    #[error("the key is in the older PKCS#1 format; convert it: openssl pkcs8 -topk8 -nocrypt -in OLD -out NEW")]
-    Pkcs1,
     /// The key is protected by a password.
     #[error("the key is protected by a password; remove it: openssl pkcs8 -in OLD -out NEW")]
     Encrypted,

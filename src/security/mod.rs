@@ -35,25 +35,24 @@ mod simple_blob;
 mod single_flight;
 mod trust;
 
-pub use access::{Access, AccessDenied, AccessEntry, AccessList, Groups, Permit, Trustee};
-pub use authenticity::{
-    Authenticity, BadSignature, CarriedSignature, RecoveredSignature, SignatureClaim, SignaturePolicy,
-    VerifiedSignature,
-};
-pub use certificate::{Certificate, CertificateError, UserCertificate};
+pub(crate) use access::Permit;
+pub use access::{Access, AccessDenied, AccessEntry, AccessList, Groups, Trustee};
+pub use authenticity::{Authenticity, BadSignature, SignaturePolicy, VerifiedSignature};
+pub(crate) use authenticity::{CarriedSignature, RecoveredSignature, SignatureClaim};
+pub use certificate::{Certificate, CertificateError};
 pub(crate) use cipher::KnownKeyForms;
 pub use cipher::{Cipher, KeyForm};
 use decryption::UnwrappedKey;
-pub use decryption::{
-    CipherPolicy, ClearBody, DecryptError, EncryptedBody, EncryptionParameters, ProvenKey, UnwrappedKeys,
-};
+pub use decryption::{CipherPolicy, ClearBody, DecryptError, EncryptedBody, ProvenKey, UnwrappedKeys};
 pub use encryption::{BodyEncryptionKey, EncryptError};
 pub use hash::HashAlgorithm;
 pub(crate) use hex::Hex;
-pub use jwe::{BadJwe, DecryptedJwe, Jwe, JweDecryptError, JweEncryptError, ReceivedJwe};
-pub(crate) use key_cache::{CacheLimit, LookupKind};
-pub use key_cache::{CacheLimits, KeyCache, KeyCacheStats, Lookup};
-pub use keyring::{Keyring, PrivateKeyInfo};
+pub(crate) use jwe::JweEncryptError;
+pub use jwe::{BadJwe, DecryptedJwe, Jwe, ReceivedJwe};
+pub(crate) use key_cache::{CacheLimit, KeyCacheStats};
+pub use key_cache::{CacheLimits, KeyCache, Lookup, LookupKind};
+pub use keyring::Keyring;
+pub(crate) use keyring::PrivateKeyInfo;
 pub use keys::{KeyError, PrivateKey, PublicKey};
 pub(crate) use keys::{KeyFileError, KeyFingerprint};
 pub use owner::{ClaimedSender, DirectoryAnswer, SenderIdentity, WrongOwner};
@@ -63,5 +62,4 @@ pub use signature_layout::{FormatNameLists, QueueNames, SignatureLayout, Signatu
 pub(crate) use signing::fill_signed_defaults;
 pub use signing::{SignError, SignatureForm, Signer};
 pub(crate) use simple_blob::check_encryption;
-pub use single_flight::{KeyUnwrapFuture, KeyUnwrapGuard};
-pub use trust::{BadAuthority, ChainPosition, Trust, Trusted, Untrusted};
+pub use trust::{BadAuthority, ChainPosition, Trust, Untrusted};

@@ -24,8 +24,6 @@ pub struct SenderIdentity {
 /// The result of looking up a sender's certificates in the directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectoryAnswer<'a> {
-    /// The directory is unavailable. The message must be neither accepted nor refused.
-    Unavailable,
     /// There is no such user or machine.
     Unknown,
     /// The certificates, in DER, that are registered for the sender; there may be none.
@@ -34,13 +32,9 @@ pub enum DirectoryAnswer<'a> {
     Damaged(&'a [Bytes]),
 }
 
-/// The reason why a certificate is not accepted as the sender's. Reported to the sender as a bad signature, except for
-/// [`WrongOwner::DirectoryUnavailable`].
+/// The reason why a certificate is not accepted as the sender's. Reported to the sender as a bad signature.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WrongOwner {
-    /// The directory is unavailable; retry later.
-    #[error("cannot look up the certificate's owner: the directory is unavailable")]
-    DirectoryUnavailable,
     /// The directory does not know the sender.
     #[error("the sender is not in the directory")]
     UnknownSender,
@@ -75,7 +69,6 @@ impl ClaimedSender {
             return Ok(Self { sender, registered: None });
         };
         match ask(&sender) {
-            DirectoryAnswer::Unavailable => Err(WrongOwner::DirectoryUnavailable),
             DirectoryAnswer::Unknown => Err(WrongOwner::UnknownSender),
             // Compare byte for byte, as 3.1.5.8.3 requires; an MD5 digest is not collision resistant.
             DirectoryAnswer::Certificates(registered) | DirectoryAnswer::Damaged(registered)
@@ -108,17 +101,6 @@ impl ClaimedSender {
 }
 
 impl SenderIdentity {
-    /// Determines the sender of `message` from its verified signature: [`ClaimedSender::of`] and [`ClaimedSender::owner`] in one
-    /// step.
-    pub fn of<'a>(
-        message: &UserMessage,
-        authenticity: &Authenticity,
-        ask: impl FnOnce(&SenderId) -> DirectoryAnswer<'a>,
-    ) -> Result<Self, WrongOwner> {
-        let certificate = authenticity.proof().map(super::VerifiedSignature::certificate);
-        Ok(ClaimedSender::of(message, certificate, ask)?.owner(authenticity))
-    }
-
     /// Returns the sender ID, which may be only a claim.
     pub const fn sender(&self) -> &SenderId {
         &self.sender

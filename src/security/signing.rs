@@ -77,7 +77,7 @@ impl Signer<'_> {
     /// The cheap part of signing. Gives the message its final size with a signature of zeros, so that it can be
     /// encrypted and measured. Returns the bytes for [`Self::complete`].
     pub(crate) fn reserve(&self, message: &mut UserMessage, version: SignatureVersion) -> Result<Vec<u8>, SignError> {
-        // Windows spells GUIDs in lower case. Callers of `sign` may depend on its upper case.
+        // Windows spells GUIDs in lower case.
         let bytes = self.signed_bytes(message, version, QueueNames::PropertyLower)?;
         self.attach(message, version, vec![0; self.key.public().size()].into());
         Ok(bytes)

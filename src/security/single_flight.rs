@@ -61,12 +61,7 @@ impl KeyUnwrapGuard {
     }
 
     /// Passes the unwrapped keys to the waiters, each of which decrypts its own body.
-    pub fn land(&self, keys: &UnwrappedKeys) {
-        self.complete(keys);
-    }
-
-    /// [`Self::land`] is the released name of this method.
-    pub(crate) fn complete(&self, keys: &UnwrappedKeys) {
+    pub fn complete(&self, keys: &UnwrappedKeys) {
         self.pending.rsa_operations.fetch_add(keys.operations(), Ordering::Relaxed);
         self.state.end(UnwrapProgress::Completed(keys.clone()));
     }

@@ -6,7 +6,7 @@
 use std::collections::{HashMap, VecDeque};
 
 /// Digest that identifies a message received from a broker.
-pub type BrokerMessageDigest = [u8; 16];
+pub(crate) type BrokerMessageDigest = [u8; 16];
 
 /// Number of keys to remember.
 const KEPT: usize = 100_000;

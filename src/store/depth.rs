@@ -298,8 +298,6 @@ pub(super) struct Queue {
     messages: AtomicU64,
     bytes: AtomicU64,
     entered: AtomicU64,
-    /// Byte limit for messages that are moved into this queue.
-    limit: AtomicU64,
     /// Notifies readers when messages arrive or the store closes.
     arrivals: watch::Sender<u64>,
     head: Mutex<MemoryHead>,
@@ -319,18 +317,9 @@ pub(super) struct FirstRow {
 
 impl Queue {
     fn new(id: QueueId, name: String) -> Self {
-        let limit = AtomicU64::new(u64::MAX);
         let (messages, bytes, entered, head, insertion, recent, first_row) = Default::default();
         let arrivals = watch::Sender::new(0);
-        Self { id, name, messages, bytes, entered, limit, arrivals, head, insertion, recent, first_row }
-    }
-
-    pub(super) fn limit(&self) -> u64 {
-        self.limit.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn set_limit(&self, bytes: u64) {
-        self.limit.store(bytes, Ordering::Relaxed);
+        Self { id, name, messages, bytes, entered, arrivals, head, insertion, recent, first_row }
     }
 
     pub(super) fn depth(&self) -> Depth {

@@ -67,21 +67,22 @@ use redb::{ReadTransaction, ReadableDatabase};
 use tokio::sync::oneshot;
 
 use self::batch::WriterState;
-pub use self::broker_history::BrokerMessageDigest;
+pub(crate) use self::broker_history::BrokerMessageDigest;
 pub use self::database::Medium;
 use self::database::{Engine, FileId, StoreLocation};
+pub(crate) use self::deferred::HeadState;
 use self::deferred::head::MemoryHeads;
-pub use self::deferred::{HeadState, Offer, OfferCallback, WritePolicy};
+pub use self::deferred::{Offer, OfferCallback, WritePolicy};
 pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, NewDelivery, ProtectedRow, RowKey, StoredDelivery};
 use self::depth::Queues;
 use self::engine_errors::{AFTER_DAMAGE, DatabaseFailure, catch_engine_panic};
 use self::health::WriteCounters;
-pub use self::health::{StoreCondition, VolumeSpace};
-pub use self::latest::LatestMessages;
+pub(crate) use self::health::{StoreCondition, VolumeSpace};
+pub(crate) use self::latest::LatestMessages;
 use self::liveness::WriterHeartbeat;
 pub use self::liveness::WriterLiveness;
-pub(crate) use self::notes::notes_in;
-pub use self::notes::{Note, NoteCategory, NoteEntry};
+pub use self::notes::{Note, NoteCategory};
+pub(crate) use self::notes::{NoteEntry, notes_in};
 use self::queue_names::QueueNames;
 use self::quota::StoreQuota;
 use self::reader::ReadFailure;
@@ -91,11 +92,11 @@ pub use self::registry::queues_in;
 use self::request_queue::{CloseRequest, CompletionCallback, Request, RequestQueue};
 pub(crate) use self::requests::{CorrelationKey, RequestRecord, Requester};
 pub(crate) use self::requeue::{Change, Requeue, Requeued};
-pub use self::sequences::{InSequence, ReturnAddress, SequenceKey, SequenceState};
+pub(crate) use self::sequences::SequenceState;
+pub use self::sequences::{InSequence, ReturnAddress, SequenceKey};
 pub use self::stream::Stream;
-pub use self::transfer::{
-    IfFull, OverflowAction, Reason, RetentionQueue, SetAside, Transfer, TransferItem, Transferred,
-};
+pub(crate) use self::transfer::Transferred;
+pub use self::transfer::{IfFull, OverflowAction, Reason, RetentionQueue, SetAside, Transfer, TransferItem};
 use self::watermark::Provenance;
 pub(crate) use self::watermark::Watermark;
 

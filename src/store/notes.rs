@@ -49,7 +49,7 @@ impl Note {
 }
 
 /// Key and value of a stored note.
-pub type NoteEntry = (Vec<u8>, Vec<u8>);
+pub(crate) type NoteEntry = (Vec<u8>, Vec<u8>);
 
 impl Store {
     /// Writes notes atomically, and resolves once they are on disk. They are written even if the future is dropped.

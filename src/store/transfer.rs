@@ -185,61 +185,8 @@ impl Store {
         outcome
     }
 
-    /// Moves a message to another queue with a reason, in one transaction and within that queue's [`Store::limit`]. A
-    /// missing message is not an error.
-    ///
-    /// The move takes place even if the future is dropped.
-    pub fn set_aside(
-        &self,
-        from: QueueId,
-        position: Position,
-        to: QueueId,
-        why: SetAside,
-    ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
-        self.set_aside_with(from, position, to, why, Vec::new())
-    }
-
-    /// Moves a message as [`Store::set_aside`] does and stores `companions` in the same transaction, as
-    /// [`Store::remove_with`] does.
-    pub fn set_aside_with(
-        &self,
-        from: QueueId,
-        position: Position,
-        to: QueueId,
-        why: SetAside,
-        companions: Vec<NewMessage>,
-    ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
-        self.move_one(
-            from,
-            to,
-            TransferItem { position, is_repeat: false, companions },
-            Reason::Set(why),
-            self.limit_of(to),
-        )
-    }
-
-    /// Moves a set-aside message back to a queue for delivery; the reverse of [`Store::set_aside`].
-    pub fn requeue(
-        &self,
-        from: QueueId,
-        position: Position,
-        to: QueueId,
-    ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
-        self.move_one(
-            from,
-            to,
-            TransferItem { position, is_repeat: false, companions: Vec::new() },
-            Reason::None,
-            self.limit_of(to),
-        )
-    }
-
-    fn limit_of(&self, queue: QueueId) -> u64 {
-        self.writer.shared.queues.by_id_or_empty(queue).limit()
-    }
-
     /// Moves one message, if its new queue stays within `quota`.
-    pub(crate) fn move_one(
+    pub fn move_one(
         &self,
         from: QueueId,
         to: QueueId,
@@ -249,12 +196,6 @@ impl Store {
     ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
         let moved = self.transfer(Transfer { from, to, items: vec![item], reason, quota, if_full: IfFull::Stop });
         async move { moved.await?.stopped.map_or(Ok(()), Err) }
-    }
-
-    /// Sets the byte limit up to which [`Store::set_aside`] and [`Store::requeue`] may fill a queue. The default is
-    /// unlimited. The limit is not persisted.
-    pub fn limit(&self, queue: QueueId, bytes: u64) {
-        self.writer.shared.queues.by_id_or_empty(queue).set_limit(bytes);
     }
 
     /// Removes messages like [`Store::remove_with`], and moves those that fit to the `keep` queue, marked as possible

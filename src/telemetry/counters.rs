@@ -35,7 +35,7 @@ macro_rules! counters {
     ) => {
         $(#[$about])*
         #[derive(Debug, Default)]
-        pub struct $Counters {
+        pub(crate) struct $Counters {
             counts: [AtomicU64; [$($Counter::$Name),*].len()],
             $($($(#[$also_about])* $vis $also: $Also,)*)?
         }
@@ -55,7 +55,7 @@ macro_rules! counters {
         impl $Counters {
             $($(
                 #[doc = concat!("Increments this counter: ", $help)]
-                pub fn $count(&self) {
+                pub(crate) fn $count(&self) {
                     self.add($Counter::$Name, 1);
                 }
             )?)*
@@ -65,7 +65,7 @@ macro_rules! counters {
             }
 
             /// Returns a snapshot of all counters.
-            pub fn read(&self) -> $Reading {
+            pub(crate) fn read(&self) -> $Reading {
                 $Reading { $($field: self.counts[$Counter::$Name as usize].load(Ordering::Relaxed),)* }
             }
         }
@@ -149,7 +149,7 @@ counters! {
 
 impl RouteCounters {
     /// Counts a stored message of `size` bytes.
-    pub fn received(&self, kind: Kind, size: usize) {
+    pub(crate) fn received(&self, kind: Kind, size: usize) {
         let counter = match kind {
             Kind::Express => RouteCounter::Express,
             Kind::Recoverable => RouteCounter::Recoverable,
@@ -160,12 +160,12 @@ impl RouteCounters {
     }
 
     /// Counts messages that the broker has confirmed.
-    pub fn confirmed(&self, count: u64) {
+    pub(crate) fn confirmed(&self, count: u64) {
         self.add(RouteCounter::Confirmed, count);
     }
 
     /// Sets the number of messages that are published and not yet confirmed.
-    pub fn in_flight(&self, count: usize) {
+    pub(crate) fn in_flight(&self, count: usize) {
         self.counts[RouteCounter::InFlight as usize].store(count as u64, Ordering::Relaxed);
     }
 }
@@ -179,12 +179,12 @@ impl RouteReading {
 
 impl OutwardCounters {
     /// Counts messages that the destination has acknowledged.
-    pub fn sent(&self, count: u64) {
+    pub(crate) fn sent(&self, count: u64) {
         self.add(OutwardCounter::Sent, count);
     }
 
     /// Counts resent messages.
-    pub fn resent(&self, count: u64) {
+    pub(crate) fn resent(&self, count: u64) {
         self.add(OutwardCounter::Resent, count);
     }
 }
@@ -207,7 +207,7 @@ pub struct Counters {
     /// Transactional messages that arrived out of sequence, by reason.
     pub out_of_sequence: LabelCounters,
     /// Counters of messages sent to other machines.
-    pub outward: OutwardCounters,
+    pub(crate) outward: OutwardCounters,
     /// The clock skew between senders and this machine.
     pub skew: Skew,
     /// Readers of `mqbridge tap`.
@@ -242,17 +242,17 @@ impl Default for Counters {
 
 /// The result label for a valid signature. All other labels except [`UNREAD`] name the refusal that the signature
 /// caused.
-pub const GENUINE: &str = "genuine";
+pub(crate) const GENUINE: &str = "genuine";
 /// The result label for a signature in an unknown format; its message is treated as unsigned.
-pub const UNREAD: &str = "unread";
+pub(crate) const UNREAD: &str = "unread";
 /// The result label for a body that was decrypted.
-pub const OPENED: &str = "opened";
+pub(crate) const OPENED: &str = "opened";
 /// The result label for a body that could not be decrypted.
-pub const UNOPENED: &str = "failed";
+pub(crate) const UNOPENED: &str = "failed";
 /// The reason label for a transactional message that arrived before its predecessor.
-pub const GAP: &str = "gap";
+pub(crate) const GAP: &str = "gap";
 /// The reason label for a transactional message from a sequence that its sender has abandoned.
-pub const STALE: &str = "stale";
+pub(crate) const STALE: &str = "stale";
 
 /// The key by which refusals are counted: route, reason and class.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -320,7 +320,7 @@ impl Counters {
 
 /// The delivery mode of a message, as counted in metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Express delivery.
     Express,
     /// Recoverable delivery.

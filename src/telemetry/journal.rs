@@ -14,7 +14,7 @@ use tracing::Level;
 use super::line::{LogLine, Value};
 
 /// The path of the journal's socket.
-pub const SOCKET: &str = "/run/systemd/journal/socket";
+pub(crate) const SOCKET: &str = "/run/systemd/journal/socket";
 /// The `SYSLOG_IDENTIFIER` of the bridge's entries.
 const IDENTIFIER: &str = "mqbridge";
 /// The prefix of the bridge's field names.

@@ -12,7 +12,7 @@ use msmq::Moment;
 /// The store records only whole seconds. Recent arrival times are therefore tracked here, to two milliseconds; older
 /// messages, and those from before the last start, are timed in whole seconds.
 #[derive(Debug, Default)]
-pub struct Latency {
+pub(crate) struct Latency {
     arrivals: Mutex<VecDeque<ArrivalRange>>,
     /// One count per bucket of [`Latency::BOUNDS`], and a last one for longer times.
     counts: [AtomicU64; Latency::BOUNDS.len() + 1],
@@ -44,11 +44,11 @@ const MAX_ARRIVAL_RANGES: usize = 2048;
 
 impl Latency {
     /// The upper bounds of the buckets, in seconds.
-    pub const BOUNDS: [f64; 14] =
+    pub(crate) const BOUNDS: [f64; 14] =
         [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0, 600.0, 3600.0, 86_400.0];
 
     /// Records when the message with this arrival number was stored. Call it in arrival order.
-    pub fn stored(&self, arrival: u64, now: Moment) {
+    pub(crate) fn stored(&self, arrival: u64, now: Moment) {
         let mut arrivals = self.locked();
         match arrivals.back_mut() {
             Some(last) if now.saturating_since(last.at) < GRAIN => last.last = last.last.max(arrival),
@@ -63,7 +63,7 @@ impl Latency {
 
     /// Records the latency of confirmed messages. Each is given by its arrival number and its age in whole seconds,
     /// which is the fallback.
-    pub fn confirmed(&self, messages: impl IntoIterator<Item = (u64, Duration)>, now: Moment) {
+    pub(crate) fn confirmed(&self, messages: impl IntoIterator<Item = (u64, Duration)>, now: Moment) {
         let arrivals = self.locked();
         for (arrival, roughly) in messages {
             let behind = arrivals.partition_point(|known| known.first <= arrival);
@@ -75,14 +75,14 @@ impl Latency {
 
     /// Returns a lower bound on a message's age, by the monotonic clock. An untracked message is at least as old as the
     /// next tracked one. Returns `None` if neither it nor a later one is tracked.
-    pub fn at_least(&self, arrival: u64, now: Moment) -> Option<Duration> {
+    pub(crate) fn at_least(&self, arrival: u64, now: Moment) -> Option<Duration> {
         let arrivals = self.locked();
         let place = arrivals.partition_point(|known| known.last < arrival);
         arrivals.get(place).map(|known| now.saturating_since(known.at))
     }
 
     /// Returns a snapshot of the histogram.
-    pub fn read(&self) -> LatencyReading {
+    pub(crate) fn read(&self) -> LatencyReading {
         let mut so_far = 0;
         let cumulative = self.counts.iter().map(|count| {
             so_far += count.load(Ordering::Relaxed);

@@ -30,7 +30,7 @@ const RESET: &str = "\x1b[0m";
 
 /// The layout of a line of text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Layout {
+pub enum Layout {
     /// Time, level, route, sentence, fields.
     Plain,
     /// The same for a terminal.

@@ -45,7 +45,7 @@ use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
-pub use super::journal::SOCKET as JOURNAL_SOCKET;
+pub(crate) use super::journal::SOCKET as JOURNAL_SOCKET;
 use super::journal::{self, Journal};
 use super::limit::{LogRateLimiter, RateLimitKey, SuppressedLines};
 use super::line::{Layout, LogLine, PROBLEM_EVENTS, Value};
@@ -82,7 +82,7 @@ pub fn init(config: &LogConfig, quiet: &'static [&'static str], journal: &Path) 
     let journal = (format == LogFormat::Journald).then(|| Journal::at(journal).ok()).flatten();
     let sink = BackgroundSink::start(io::stderr(), journal).map_err(LogError::Thread)?;
     let layout = if wants_colour() { Layout::Coloured } else { Layout::Plain };
-    let (layer, handle) = layer_with(LogConfig { format, ..*config }, quiet, layout, sink, Timestamp::now);
+    let (layer, handle) = layer(LogConfig { format, ..*config }, quiet, layout, sink, Timestamp::now);
     let subscriber = tracing_subscriber::registry().with(layer);
     tracing::subscriber::set_global_default(subscriber).map_err(|_| LogError::AlreadyStarted)?;
     Ok(handle)
@@ -101,15 +101,6 @@ fn is_read_by(journal: &Path) -> bool {
 
 /// Creates the log as a `tracing` layer with the given sink and clock.
 pub fn layer(
-    config: &LogConfig,
-    quiet: &'static [&'static str],
-    sink: impl Sink + 'static,
-    clock: impl Fn() -> Timestamp + Send + Sync + 'static,
-) -> (LogLayer, LogHandle) {
-    layer_with(*config, quiet, Layout::Plain, sink, clock)
-}
-
-fn layer_with(
     config: LogConfig,
     quiet: &'static [&'static str],
     layout: Layout,

@@ -8,8 +8,8 @@ mod counters;
 mod journal;
 mod latency;
 mod limit;
-mod line;
-pub mod log;
+pub(crate) mod line;
+pub(crate) mod log;
 pub(crate) mod pull;
 pub(crate) mod refusal_causes;
 mod repeats;
@@ -21,16 +21,15 @@ pub(crate) mod text;
 pub(crate) mod wait;
 pub(crate) mod warnings;
 
-pub use counters::{
-    Counters, GAP, GENUINE, Kind, Metric, OPENED, OutwardCounter, OutwardCounters, OutwardReading, Refusal,
+pub(crate) use counters::{
+    Counters, GAP, GENUINE, Kind, LostState, Metric, OPENED, OutwardCounter, OutwardReading, Refusal, ReloadFailure,
     RouteCounter, RouteCounters, RouteReading, STALE, UNOPENED, UNREAD,
 };
-pub(crate) use counters::{LostState, ReloadFailure};
-pub use latency::{Latency, LatencyReading};
-pub use msmq::net::LabelCounters;
-pub use skew::{SessionSkew, Skew, SkewReading};
+pub(crate) use latency::{Latency, LatencyReading};
+pub(crate) use msmq::net::LabelCounters;
+pub(crate) use skew::{SessionSkew, Skew, SkewReading};
 
 /// Converts a duration to whole milliseconds, the unit used in events and `status`.
-pub fn millis(time: std::time::Duration) -> u64 {
+pub(crate) fn millis(time: std::time::Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -33,14 +33,14 @@ pub struct SkewReading {
 
 /// Estimates the clock skew from the messages of one session. Owned by the session's receiver.
 #[derive(Debug, Default)]
-pub struct SessionSkew {
+pub(crate) struct SessionSkew {
     minute: u64,
     youngest: Option<u64>,
 }
 
 impl SessionSkew {
     /// Records a message's sent time by the sender's clock and its arrival time by the local one, both in Unix seconds.
-    pub fn note(&mut self, all: &Skew, sent: u64, now: u64) {
+    pub(crate) fn note(&mut self, all: &Skew, sent: u64, now: u64) {
         if sent > now {
             all.put(now, |minute| minute.ahead = minute.ahead.max(sent - now));
         }
@@ -53,7 +53,7 @@ impl SessionSkew {
     }
 
     /// Adds the pending estimate to `all`. Call it at the end of a session.
-    pub fn settle(&mut self, all: &Skew) {
+    pub(crate) fn settle(&mut self, all: &Skew) {
         if let Some(youngest) = self.youngest.take().filter(|youngest| *youngest > 0) {
             all.put(self.minute * MINUTE, |minute| minute.behind = minute.behind.max(youngest));
         }

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use mqbridge::admin::socket::{ControlHandler, ControlSocket};
-use mqbridge::telemetry::log::{self, Record, Sink};
+use mqbridge::internals::admin::socket::{ControlHandler, ControlSocket};
+use mqbridge::internals::telemetry::line::Layout;
+use mqbridge::internals::telemetry::log::{self, Record, Sink};
 use msmq::net::StopSwitch;
 use serde_json::Value;
 use tokio::task::JoinHandle;
@@ -34,7 +35,7 @@ impl ControlledBridge {
     pub(crate) fn new(setup: &Setup, running: RunningBridge) -> Self {
         let config = crate::harness::bridge::config(setup.path());
         std::fs::create_dir_all(&config.queue_manager.state_dir).unwrap();
-        let (_, log) = log::layer(&config.log, &[], NullLogSink, Timestamp::now);
+        let (_, log) = log::layer(config.log, &[], Layout::Plain, NullLogSink, Timestamp::now);
         let handler = ControlHandler::new(running.bridge.view(), tokio::sync::mpsc::channel(1).0, log);
         let (switch, stop) = StopSwitch::new();
         let socket = tokio::spawn(ControlSocket::bind(&config.admin.socket).unwrap().run(handler, stop));

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use connector_api::{IncomingMessage, Message, Value};
-use mqbridge::security::{Authenticity, ClearBody, SignatureVersion};
+use mqbridge::internals::security::{Authenticity, ClearBody, SignatureVersion};
 use msmq::wire::{
     AckRequest, AddressList, BaseHeader, DeliveryMode, Guid, ListName, MultiQueueHeader, QueueField, UserHeader,
     UserMessage, WideText,

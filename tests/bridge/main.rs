@@ -7,7 +7,6 @@ mod defaults;
 mod encryption;
 #[path = "../harness/mod.rs"]
 mod harness;
-mod local_session;
 mod management;
 mod metrics;
 mod pulled_messages;

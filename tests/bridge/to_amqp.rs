@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, Message, Value};
-use mqbridge::bridge::Bridge;
+use mqbridge::internals::bridge::Bridge;
 use msmq::net::{Clock, dial};
 use msmq::session::{SendToken, SessionSettings};
 use msmq::wire::{Guid, UserMessage};
@@ -78,21 +78,25 @@ impl RunningBridge {
     }
 
     async fn wait_until_in_flight(&self, count: u64) {
-        let in_flight =
-            || self.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].metrics.reading.in_flight;
+        let in_flight = || {
+            self.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0]
+                .metrics
+                .reading
+                .in_flight
+        };
         until(&format!("{count} are on their way"), || in_flight() == count).await;
     }
 
     fn waiting(&self) -> u64 {
-        self.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].queue_messages
+        self.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0].queue_messages
     }
 
     fn state(&self) -> String {
-        self.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].state.clone()
+        self.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0].state.clone()
     }
 
     fn dead_letters(&self) -> u64 {
-        let report = self.bridge.view().status(mqbridge::bridge::Audience::Operator);
+        let report = self.bridge.view().status(mqbridge::internals::bridge::Audience::Operator);
         report.queues.iter().filter(|queue| queue.kind == "dead-letter").map(|queue| queue.messages).sum()
     }
 
@@ -212,7 +216,8 @@ async fn strict_order_keeps_one_message_in_flight() {
     while seen < 5 {
         assert!(Instant::now() < deadline, "{seen} of 5 are confirmed");
         let arrived = setup.system.arrived().len() as u64;
-        let confirmed = running.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].confirmed_messages;
+        let confirmed =
+            running.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0].confirmed_messages;
         assert!(arrived <= confirmed + 1, "{arrived} arrived and {confirmed} confirmed");
         seen = confirmed;
         tokio::time::sleep(Duration::from_millis(2)).await;

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use connector_api::{Address, IncomingMessage, Message, Value};
-use mqbridge::store::StoredMessage;
+use mqbridge::internals::store::StoredMessage;
 use msmq::net::Clock;
 use msmq::wire::{
     DeliveryMode, FinalAckBody, Frame, MessageClass, MessageId, OrderAckBody, Packet, QueueField, UserMessage, WideText,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use mqbridge::commands::Cli;
+use mqbridge::internals::commands::Cli;
 use test_support::pages::{self, MarkdownPage};
 use test_support::shell;
 

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use mqbridge::config;
-use mqbridge::directory::file::FileDirectory;
+use mqbridge::internals::config;
+use mqbridge::internals::directory::file::FileDirectory;
 use test_support::pages;
 use toml::{Table, Value};
 
@@ -109,8 +109,8 @@ fn is_read(text: &str) -> Result<(), String> {
     let kind = ConfigFileKind::of(&block)?;
     let scratch = tempfile::tempdir().unwrap();
     let write = |name: &str, table: &Table| fs::write(scratch.path().join(name), table.to_string()).unwrap();
-    let piece_of = |surroundings: &str| {
-        let mut whole: Table = surroundings.parse().unwrap();
+    let piece_of = |route_context: &str| {
+        let mut whole: Table = route_context.parse().unwrap();
         merge(&mut whole, block.clone());
         whole
     };

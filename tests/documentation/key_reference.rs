@@ -66,7 +66,8 @@ fn every_key_that_the_bridge_reads_is_in_the_reference() {
     ] {
         fs::write(folder.path().join(file), text).unwrap();
     }
-    let problems = mqbridge::config::load(&folder.path().join("mqbridge.toml"), |_| None).unwrap_err().to_string();
+    let problems =
+        mqbridge::internals::config::load(&folder.path().join("mqbridge.toml"), |_| None).unwrap_err().to_string();
     let lists = problems.lines().filter_map(|line| Some(line.split_once(" may have ")?.1));
     let keys: Vec<_> = lists.flat_map(|list| list.split(", ")).collect();
     assert!(keys.len() > 200, "{problems}");

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use mqbridge::bridge::RefusalCode;
+use mqbridge::internals::bridge::RefusalCode;
 use test_support::pages;
 
 #[test]
@@ -31,7 +31,7 @@ fn every_refusal_is_documented_and_every_documented_refusal_exists() {
         .collect();
     assert!(written.len() > 10);
     // The `reason` label values that `/metrics` exports from startup.
-    let shown = RefusalCode::ALL.iter().chain([&RefusalCode::UNSENDABLE]).map(|terms| terms.reason.to_owned());
+    let shown = RefusalCode::ALL.iter().chain([&RefusalCode::UNSENDABLE]).map(|code| code.reason.to_owned());
     assert_eq!(shown.collect::<BTreeSet<_>>(), written);
     assert_eq!(written, pages::first_column("| `outcome` | `class` |"));
 }

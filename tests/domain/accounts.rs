@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use mqbridge::directory::registration::{first_certificate, render};
-use mqbridge::security::Certificate;
+use mqbridge::internals::directory::registration::{first_certificate, render};
+use mqbridge::internals::security::Certificate;
 use msmq::wire::{Guid, SenderId, Sid};
 use test_support::transactional_sender::TransactionalSender;
 use testkit::Domain;

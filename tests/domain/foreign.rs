@@ -1,6 +1,6 @@
 //! Foreign computers in the domain: registered with their own keys, and served under the GUIDs that the domain chose.
 
-use mqbridge::directory::published::read_public_keys;
+use mqbridge::internals::directory::published::read_public_keys;
 use testkit::Domain;
 
 use super::helpers::{domain, ensure_registered_certificate};

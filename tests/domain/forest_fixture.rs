@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Lines};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use mqbridge::directory::digest;
+use mqbridge::internals::directory::digest;
 use msmq::wire::Guid;
 use testkit::NetworkNamespace;
 

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::OnceLock;
 
 use base64ct::{Base64, Encoding as _};
-use mqbridge::store::{NewMessage, QueueId};
+use mqbridge::internals::store::{NewMessage, QueueId};
 use testkit::{Domain, SharedDomain, require};
 
 /// Returns the shared domain, or records a skip if this machine cannot run one.

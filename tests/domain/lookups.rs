@@ -6,17 +6,18 @@ use std::time::{Duration, Instant};
 
 use base64ct::{Base64, Encoding as _};
 use bytes::Bytes;
-use mqbridge::config::{LdapConfig, LdapUri, Password, PasswordSource};
-use mqbridge::directory::cached::CachedDirectory;
-use mqbridge::directory::ldap::LdapDirectory;
-use mqbridge::directory::published::write_sign_certificates;
-use mqbridge::directory::{Directory, Host, MachineAddress, PrivacyLevel, digest};
-use mqbridge::security::Groups;
+use mqbridge::internals::config::{LdapConfig, LdapUri, Password, PasswordSource};
+use mqbridge::internals::directory::cached::CachedDirectory;
+use mqbridge::internals::directory::ldap::LdapDirectory;
+use mqbridge::internals::directory::published::write_sign_certificates;
+use mqbridge::internals::directory::{Directory, Host, MachineAddress, PrivacyLevel, digest};
+use mqbridge::internals::security::Groups;
 use msmq::net::Clock;
 use msmq::wire::{Guid, SenderId, Sid};
 use testkit::{Certificates, Domain, SharedDomain, require};
 
 use crate::harness::domain_objects::{certificate, descriptor, key, keys, path};
+use crate::harness::lookups::UserLookups;
 
 /// An account with only the default rights.
 const READER: &str = "ldapreader";

@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use mqbridge::directory::digest;
+use mqbridge::internals::directory::digest;
 use testkit::{Domain, PrivateDomain, require};
 
 use super::helpers::{base64, domain, escaped};

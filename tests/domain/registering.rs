@@ -3,12 +3,12 @@
 use std::fs;
 
 use base64ct::{Base64, Encoding as _};
-use mqbridge::config::LdapConfig;
-use mqbridge::directory::ldap::LdapDirectory;
-use mqbridge::directory::published::read_public_keys;
-use mqbridge::directory::{Directory, PublicKeys};
-use mqbridge::security::Groups;
-use mqbridge::store::{Store, StoreOptions};
+use mqbridge::internals::config::LdapConfig;
+use mqbridge::internals::directory::ldap::LdapDirectory;
+use mqbridge::internals::directory::published::read_public_keys;
+use mqbridge::internals::directory::{Directory, PublicKeys};
+use mqbridge::internals::security::Groups;
+use mqbridge::internals::store::{Store, StoreOptions};
 use msmq::net::Clock;
 use msmq::wire::SenderId;
 use test_support::hex;
@@ -264,8 +264,10 @@ async fn the_bridge_finds_its_own_queues_and_everyone_may_send() {
     let registered = machine.register(&["--create-computer"]);
     assert_contains(&format!("{}{}", registered.out, registered.err), &["added queue grün"]);
     assert_contains(&machine.register(&[]).out, &["nothing to change in the directory\n"]);
-    let loaded = mqbridge::config::load(&machine.path("mqbridge.toml"), |_: &str| None).unwrap();
-    let Some(mqbridge::config::DirectoryConfig::Ldap(ldap)) = loaded.directory else { panic!("no directory") };
+    let loaded = mqbridge::internals::config::load(&machine.path("mqbridge.toml"), |_: &str| None).unwrap();
+    let Some(mqbridge::internals::config::DirectoryConfig::Ldap(ldap)) = loaded.directory else {
+        panic!("no directory")
+    };
     let ldap: LdapConfig = ldap;
     let directory = LdapDirectory::new(ldap, Clock::start());
     for name in names {
@@ -286,8 +288,8 @@ fn a_new_certificate_is_appended_to_those_of_the_computer() {
     let machine = BridgeInstallation::new(&domain, "brcert", "Administrator@test.lan");
     machine.register(&["--create-computer"]);
     let other = fs::read(fixture("user-a-1024-internal.der")).unwrap();
-    let list = mqbridge::directory::published::write_sign_certificates(&[other.clone().into()]);
-    let digest = mqbridge::directory::digest(&other).0;
+    let list = mqbridge::internals::directory::published::write_sign_certificates(&[other.clone().into()]);
+    let digest = mqbridge::internals::directory::digest(&other).0;
     domain
         .ldapmodify(&format!(
             "dn: {}\nchangetype: modify\nadd: mSMQSignCertificates\nmSMQSignCertificates:: {}\n-\nadd: mSMQDigests\nmSMQDigests:: {}\n-\n",
@@ -301,7 +303,7 @@ fn a_new_certificate_is_appended_to_those_of_the_computer() {
     assert_contains(&machine.register(&[]).out, &["changed computer brcert: mSMQSignCertificates, mSMQDigests of "]);
     assert_contains(&machine.verify().out, &["verify what the bridge signs: yes"]);
     let list = value(&domain, &machine.computer_dn(), "mSMQSignCertificates");
-    let read = mqbridge::directory::published::read_sign_certificates(&list[0]).unwrap();
+    let read = mqbridge::internals::directory::published::read_sign_certificates(&list[0]).unwrap();
     assert_eq!(read.certificates.len(), 2);
     assert_eq!(read.certificates[0], other);
     assert_eq!(value(&domain, &machine.computer_dn(), "mSMQDigests").len(), 2);
@@ -315,7 +317,7 @@ fn a_concurrently_registered_certificate_is_not_lost() {
     machine.register(&["--create-computer"]);
     let certificates = |names: &[&str]| {
         let all: Vec<_> = names.iter().map(|name| fs::read(fixture(name)).unwrap().into()).collect();
-        base64(&mqbridge::directory::published::write_sign_certificates(&all))
+        base64(&mqbridge::internals::directory::published::write_sign_certificates(&all))
     };
     let put = |list: &str| {
         let dn = machine.computer_dn();
@@ -330,10 +332,16 @@ fn a_concurrently_registered_certificate_is_not_lost() {
     put(&certificates(&["user-a-1024-internal.der", "user-b-1024-internal.der"])).unwrap();
     domain.ldapmodify(&printed).unwrap_err();
     let list = value(&domain, &machine.computer_dn(), "mSMQSignCertificates");
-    assert_eq!(mqbridge::directory::published::read_sign_certificates(&list[0]).unwrap().certificates.len(), 2);
+    assert_eq!(
+        mqbridge::internals::directory::published::read_sign_certificates(&list[0]).unwrap().certificates.len(),
+        2
+    );
     assert_contains(&machine.register(&[]).out, &["changed computer brmeanwhile: mSMQSignCertificates"]);
     let list = value(&domain, &machine.computer_dn(), "mSMQSignCertificates");
-    assert_eq!(mqbridge::directory::published::read_sign_certificates(&list[0]).unwrap().certificates.len(), 3);
+    assert_eq!(
+        mqbridge::internals::directory::published::read_sign_certificates(&list[0]).unwrap().certificates.len(),
+        3
+    );
 }
 
 #[test]
@@ -533,9 +541,9 @@ fn a_user_certificate_is_printed_as_ldif_that_the_directory_accepts() {
     domain.ldapmodify(&printed.out).unwrap();
     let certificate = fs::read(&file).unwrap();
     let list = value(&domain, &dn, "mSMQSignCertificates");
-    let read = mqbridge::directory::published::read_sign_certificates(&list[0]).unwrap();
+    let read = mqbridge::internals::directory::published::read_sign_certificates(&list[0]).unwrap();
     assert_eq!(read.certificates, std::slice::from_ref(&certificate));
-    assert_eq!(value(&domain, &dn, "mSMQDigests"), [mqbridge::directory::digest(&certificate).0]);
+    assert_eq!(value(&domain, &dn, "mSMQDigests"), [mqbridge::internals::directory::digest(&certificate).0]);
     // Applying the LDIF again does not replace the existing certificate.
     assert!(domain.ldapmodify(&printed.out).is_err());
     assert_eq!(add("linus").code, Some(1));

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use mqbridge::security::{Certificate, HashAlgorithm, SignatureForm, SignatureVersion, Signer};
+use mqbridge::internals::security::{Certificate, HashAlgorithm, SignatureForm, SignatureVersion, Signer};
 use msmq::wire::{Guid, SecurityHeader, SecurityItem, SenderId, UserMessage};
 
 use crate::harness::bridge;

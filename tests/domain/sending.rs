@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use connector_api::memory::MemoryBroker;
 use connector_api::{Body, Connector, Message, Value};
-use mqbridge::bridge::{Bridge, BridgeParts};
-use mqbridge::config::DirectoryConfig;
-use mqbridge::directory::cached::CachedDirectory;
-use mqbridge::directory::digest;
-use mqbridge::directory::ldap::LdapDirectory;
-use mqbridge::directory::published::write_sign_certificates;
-use mqbridge::security::{
+use mqbridge::internals::bridge::{Bridge, BridgeParts};
+use mqbridge::internals::config::DirectoryConfig;
+use mqbridge::internals::directory::cached::CachedDirectory;
+use mqbridge::internals::directory::digest;
+use mqbridge::internals::directory::ldap::LdapDirectory;
+use mqbridge::internals::directory::published::write_sign_certificates;
+use mqbridge::internals::security::{
     BodyEncryptionKey, Certificate, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer,
 };
 use msmq::net::{Clock, DialError};
@@ -116,7 +116,7 @@ impl DomainBridge {
         let verified = machine.verify();
         assert_eq!(verified.code, Some(0), "{}{}", verified.out, verified.err);
 
-        let config = mqbridge::config::load(&machine.path("mqbridge.toml"), |_: &str| None).unwrap();
+        let config = mqbridge::internals::config::load(&machine.path("mqbridge.toml"), |_: &str| None).unwrap();
         let Some(DirectoryConfig::Ldap(ldap)) = config.directory else { panic!("no directory") };
         let clock = Clock::start();
         let lifetime = ldap.cache_lifetime;
@@ -136,7 +136,7 @@ impl DomainBridge {
         // Wait until the bridge has adopted the queue's GUID from the domain.
         let name = format!("PUBLIC={queue:X}");
         until(&name, || {
-            bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].format_names.contains(&name)
+            bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0].format_names.contains(&name)
         })
         .await;
         Self { _machine: machine, bridge, address, guid, queue, system }
@@ -148,7 +148,7 @@ impl DomainBridge {
     }
 
     fn refused(&self) -> u64 {
-        self.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].rejected_messages
+        self.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0].rejected_messages
     }
 
     async fn arrived(&self, count: usize) -> Vec<Message> {

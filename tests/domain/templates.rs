@@ -5,8 +5,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use mqbridge::directory::published::read_public_keys;
-use mqbridge::security::Certificate;
+use mqbridge::internals::directory::published::read_public_keys;
+use mqbridge::internals::security::Certificate;
 use msmq::wire::Sid;
 use test_support::shell;
 use testkit::{Domain, PortBlock};

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use lapin::BasicProperties;
-use mqbridge::security::{BodyEncryptionKey, Cipher, Provider};
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, Provider};
 use msmq::wire::{MessageClass, QueueField, SenderId, UserMessage};
 use serde_json::{Value, json};
 use test_support::machine::FakeQueueManager;

@@ -51,12 +51,12 @@ pub(crate) fn includes(direction: &str) -> bool {
 }
 
 /// Prints the results: a table for a single run, or one line if there are several runs.
-fn report(title: &str, faults: &BTreeMap<String, u32>, figures: &[(&str, u32)]) {
+fn report(title: &str, faults: &BTreeMap<String, u32>, stats: &[(&str, u32)]) {
     if number("MQBRIDGE_CHAOS_RUNS", 1) > 1 {
-        let figures: Vec<_> = figures.iter().map(|(what, count)| format!("{count} {what}")).collect();
-        eprintln!("{title}: {}", figures.join(", "));
+        let stats: Vec<_> = stats.iter().map(|(what, count)| format!("{count} {what}")).collect();
+        eprintln!("{title}: {}", stats.join(", "));
     } else {
-        let rows = faults.iter().map(|(fault, count)| (fault.as_str(), *count)).chain(figures.iter().copied());
+        let rows = faults.iter().map(|(fault, count)| (fault.as_str(), *count)).chain(stats.iter().copied());
         let rows: Vec<_> = rows.map(|(what, count)| format!("| {what} | {count} |")).collect();
         eprintln!("| {title} | count |\n| --- | --- |\n{}\n", rows.join("\n"));
     }

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use bytes::Bytes;
-use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use msmq::wire::{SecurityHeader, SecurityItem, UserMessage};
 use test_support::hex;
 use testkit::SharedBroker;

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use lapin::BasicProperties;
-use mqbridge::security::PrivateKey;
+use mqbridge::internals::security::PrivateKey;
 use msmq::wire::{EstablishConnection, Guid, QueueField, UserMessage};
 use serde_json::Value;
 use testkit::SharedBroker;

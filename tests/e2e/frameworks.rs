@@ -9,8 +9,8 @@ mod rebus;
 use bytes::Bytes;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable, LongString};
-use mqbridge::bridge::translate::frameworks::{OMITTED, UNPARSED, read};
-use mqbridge::config::Framework;
+use mqbridge::internals::bridge::translate::frameworks::{OMITTED, UNPARSED, read};
+use mqbridge::internals::config::Framework;
 use msmq::wire::{Guid, MessageId, SecurityHeader, SecurityItem, UserMessage};
 use testkit::SharedBroker;
 

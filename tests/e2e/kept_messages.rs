@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::process::Command;
 
 use lapin::BasicProperties;
-use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use msmq::wire::{UserHeader, UserMessage};
 use serde_json::{Value, json};
 use testkit::SharedBroker;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use mqbridge::config::Config;
+use mqbridge::internals::config::Config;
 use test_support::projected_volume::{ProjectedVolume, create_public_dir};
 use testkit::{SharedBroker, skip};
 
@@ -182,7 +182,7 @@ fn the_manifest_agrees_with_its_configuration() {
     let pod = SimulatedPod::unprivileged();
     let text = assert_output(pod.command_as_caller(&["check", "--verbose"]), 0, &["orders"]);
     assert!(!text.contains("warning"), "{text}");
-    let settings = mqbridge::config::load(&pod.config_file(), |_| None).unwrap();
+    let settings = mqbridge::internals::config::load(&pod.config_file(), |_| None).unwrap();
     let (manager, container) = (&settings.queue_manager, block("containers:"));
     for (name, address) in [("msmq", manager.listen[0]), ("http", settings.http.as_ref().unwrap().listen)] {
         let port = address.port();

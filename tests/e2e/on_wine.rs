@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use bytes::Bytes;
-use mqbridge::security::{
+use mqbridge::internals::security::{
     Authenticity, BodyEncryptionKey, Certificate, Cipher, ClearBody, HashAlgorithm, PrivateKey, Provider, PublicKey,
     SignatureForm, SignatureVersion, Signer,
 };

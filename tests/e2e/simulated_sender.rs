@@ -126,8 +126,8 @@ impl SimulatedSender {
     /// Accepts sessions from bridges and records their acknowledgments, until the future is dropped.
     pub(crate) async fn listen(&self, listener: Listener) {
         let (_switch, stop) = StopSwitch::new();
-        let desk: Arc<dyn SessionHandler> = Arc::new(TestHandler(Arc::clone(&self.told)));
-        listener.run(Clock::start(), self.settings(), desk, Sessions::new(SessionLimits::new(100)), stop).await;
+        let handler: Arc<dyn SessionHandler> = Arc::new(TestHandler(Arc::clone(&self.told)));
+        listener.run(Clock::start(), self.settings(), handler, Sessions::new(SessionLimits::new(100)), stop).await;
     }
 
     /// Sends consecutively numbered messages until all are acknowledged.

@@ -105,7 +105,8 @@ fn messages_to_msmq_are_shown_as_they_are_sent() {
     let replies = return_route(&queue, r"DIRECT=OS:win01\private$\replies", "", secured);
     let setup = Setup::with_broker(&uri, RETURNING, &[("replies", &replies)]);
     setup.know_machine("win01", source(), receiver.address());
-    let public = mqbridge::security::PrivateKey::from_file(&std::fs::read(&key).unwrap()).unwrap().public().to_pem();
+    let public =
+        mqbridge::internals::security::PrivateKey::from_file(&std::fs::read(&key).unwrap()).unwrap().public().to_pem();
     std::fs::write(setup.path().join("win01.pub"), public.unwrap()).unwrap();
     let directory = setup.path().join("directory.toml");
     std::fs::write(&directory, std::fs::read_to_string(&directory).unwrap() + "key_files = [\"win01.pub\"]\n").unwrap();

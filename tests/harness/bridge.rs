@@ -10,9 +10,9 @@ use bytes::Bytes;
 use connector_api::memory::MemoryBroker;
 use connector_api::{Connector, Message};
 use futures_util::future::BoxFuture;
-use mqbridge::bridge::{Bridge, BridgeParts, Status};
-use mqbridge::config::Config;
-use mqbridge::store::{Store, StoreError, StoreOptions};
+use mqbridge::internals::bridge::{Bridge, BridgeParts, Status};
+use mqbridge::internals::config::Config;
+use mqbridge::internals::store::{Store, StoreError, StoreOptions};
 use msmq::net::{Clock, DialError, SessionLimits, dial};
 use msmq::session::{SendToken, SessionSettings};
 use msmq::wire::{DeliveryMode, DirectField, Guid, MessageId, QueueField, UserMessage, WideText};
@@ -30,7 +30,7 @@ pub struct RunningBridge {
 
 impl RunningBridge {
     pub fn report(&self) -> Status {
-        self.bridge.view().status(mqbridge::bridge::Audience::Operator)
+        self.bridge.view().status(mqbridge::internals::bridge::Audience::Operator)
     }
 
     /// Drops the bridge without a shutdown, to simulate a crash.
@@ -51,7 +51,7 @@ pub async fn store(home: &Path) -> Store {
 
 /// Loads the configuration in this directory.
 pub fn config(home: &Path) -> Config {
-    mqbridge::config::load(&home.join("mqbridge.toml"), |_| None).unwrap()
+    mqbridge::internals::config::load(&home.join("mqbridge.toml"), |_| None).unwrap()
 }
 
 /// Returns the parts of a bridge for the configuration in this directory, with the in-memory broker and no keys or
@@ -65,11 +65,11 @@ pub fn parts(home: &Path, system: &MemoryBroker, store: Store) -> BridgeParts {
         config,
         guid: Guid::from_random([1; 16]),
         store,
-        places: SessionLimits::new(1024),
+        session_limits: SessionLimits::new(1024),
         connectors,
         directory: None,
         credentials: None,
-        keyring: mqbridge::security::Keyring::default(),
+        keyring: mqbridge::internals::security::Keyring::default(),
         clock: Clock::start(),
         chance: || 0.0,
     }
@@ -80,7 +80,8 @@ pub async fn start(parts: BridgeParts) -> RunningBridge {
     // Boxed, because the futures of the tests would otherwise exceed the compiler's recursion limit.
     let starting: BoxFuture<'_, _> = Box::pin(Bridge::start(parts));
     let bridge = starting.await.unwrap();
-    let address = bridge.view().status(mqbridge::bridge::Audience::Operator).queue_manager.listen[0].parse().unwrap();
+    let address =
+        bridge.view().status(mqbridge::internals::bridge::Audience::Operator).queue_manager.listen[0].parse().unwrap();
     RunningBridge { bridge, address }
 }
 

@@ -4,8 +4,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use mqbridge::config::{LogConfig, LogFormat, LogLevel};
-use mqbridge::telemetry::log::{self, Record, Sink};
+use mqbridge::internals::config::{LogConfig, LogFormat, LogLevel};
+use mqbridge::internals::telemetry::line::Layout;
+use mqbridge::internals::telemetry::log::{self, Record, Sink};
 use serde_json::Value;
 use tracing_subscriber::layer::SubscriberExt;
 
@@ -34,7 +35,7 @@ fn both() -> &'static CapturedLogs {
         let both = CapturedLogs { json: MemoryLogSink::default(), text: MemoryLogSink::default() };
         let layer = |format, memory: &MemoryLogSink| {
             let config = LogConfig { format, level: LogLevel::Debug, repeat_limit: u32::MAX, ..LogConfig::default() };
-            let (layer, handle) = log::layer(&config, &[], memory.clone(), Timestamp::now);
+            let (layer, handle) = log::layer(config, &[], Layout::Plain, memory.clone(), Timestamp::now);
             handle.apply(&super::bridge::config(Setup::new("", &[]).path()));
             layer
         };

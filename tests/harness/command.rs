@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use mqbridge::commands::{Cli, CommandContext, Exit};
+use mqbridge::internals::commands::{Cli, CommandContext, Exit};
 
 /// Returns the exit code, standard output and standard error. The environment is empty.
 pub fn run(arguments: &[&str]) -> (Exit, String, String) {

@@ -1,9 +1,9 @@
 //! Values for the objects of a domain, whether it is scripted or real.
 
 use bytes::Bytes;
-use mqbridge::directory::published::write_public_keys;
-use mqbridge::directory::{PathName, PublicKeys};
-use mqbridge::security::PublicKey;
+use mqbridge::internals::directory::published::write_public_keys;
+use mqbridge::internals::directory::{PathName, PublicKeys};
+use mqbridge::internals::security::PublicKey;
 use msmq::wire::Sid;
 
 pub fn path(text: &str) -> PathName {
@@ -21,7 +21,10 @@ pub fn certificate(name: &str) -> Bytes {
 
 pub fn key() -> PublicKey {
     let file = test_support::root().join("tests/fixtures/vectors/keys/qm-local-2048.pem");
-    mqbridge::security::PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap().public().clone()
+    mqbridge::internals::security::PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap())
+        .unwrap()
+        .public()
+        .clone()
 }
 
 /// Returns a self-relative descriptor that lets `sid` send to a queue and authenticated users read its object.

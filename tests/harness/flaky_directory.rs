@@ -6,9 +6,12 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use mqbridge::directory::file::FileDirectory;
-use mqbridge::directory::{Answer, CertificateDigest, Directory, Machine, PathName, Queue, Unavailable, User};
-use msmq::wire::{Guid, Sid};
+use mqbridge::internals::directory::file::FileDirectory;
+use mqbridge::internals::directory::{
+    AccountState, Answer, CacheMode, CertificateDigest, Directory, Machine, PathName, Queue, Unavailable, User,
+    UserQuery,
+};
+use msmq::wire::{Guid, SenderId, Sid};
 
 /// Whether the directory is simulating an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,16 +55,16 @@ impl FlakyDirectory {
 }
 
 impl Directory for FlakyDirectory {
-    fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
-        self.check(self.inner.user_by_sid(sid))
+    fn user<'a>(&'a self, query: &'a UserQuery, mode: CacheMode) -> BoxFuture<'a, Answer<User>> {
+        self.check(self.inner.user(query, mode))
     }
 
-    fn user_by_certificate(&self, digest: CertificateDigest) -> BoxFuture<'_, Answer<User>> {
-        self.check(self.inner.user_by_certificate(digest))
+    fn account_state<'a>(&'a self, _: &'a SenderId, _: CacheMode) -> BoxFuture<'a, Answer<AccountState>> {
+        Box::pin(async { Ok(None) })
     }
 
-    fn machine_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {
-        self.check(self.inner.machine_by_guid(guid))
+    fn machine_by_guid(&self, guid: Guid, mode: CacheMode) -> BoxFuture<'_, Answer<Machine>> {
+        self.check(self.inner.machine_by_guid(guid, mode))
     }
 
     fn machine_by_name<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Answer<Machine>> {
@@ -72,8 +75,8 @@ impl Directory for FlakyDirectory {
         self.check(self.inner.queue_by_guid(guid))
     }
 
-    fn queue_by_path<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>> {
-        self.check(self.inner.queue_by_path(path))
+    fn queue_by_path<'a>(&'a self, path: &'a PathName, mode: CacheMode) -> BoxFuture<'a, Answer<Queue>> {
+        self.check(self.inner.queue_by_path(path, mode))
     }
 
     fn names_of_groups<'a>(&self, user: &'a User) -> Cow<'a, [String]> {

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use mqbridge::config::{LogConfig, LogFormat, LogLevel};
-use mqbridge::telemetry::log;
+use mqbridge::internals::config::{LogConfig, LogFormat, LogLevel};
+use mqbridge::internals::telemetry::log;
 
 /// If `MQBRIDGE_TEST_JOURNAL` names a socket, logs in the format `MQBRIDGE_TEST_FORMAT` and exits with 42.
 pub fn log_and_exit_if_asked() {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use mqbridge::security::PrivateKey;
+use mqbridge::internals::security::PrivateKey;
 
 use crate::harness::process::{NO_BROKER, mqbridge, route};
 use crate::harness::setup::Setup;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use bytes::Bytes;
-use mqbridge::store::{
+use mqbridge::internals::store::{
     Enqueued, Medium, NewMessage, Position, QueueId, Store, StoreError, StoreOptions, StoredMessage,
 };
 use msmq::wire::{Guid, MessageId};

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use mqbridge::admin::http::Endpoint;
-use mqbridge::admin::page::Page;
+use mqbridge::internals::admin::http::Endpoint;
+use mqbridge::internals::admin::page::Page;
 use msmq::net::StopSwitch;
 use serde_json::Value;
 use test_support::wait::TIMEOUT;

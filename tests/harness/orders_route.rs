@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, Value};
-use mqbridge::bridge::{
+use mqbridge::internals::bridge::{
     Bridge, ImportCounts, OperationCounts, PeekedMessage, QueueError, Record, ReplayCounts, Selector,
 };
 use msmq::wire::{

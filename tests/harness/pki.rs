@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use bytes::Bytes;
-use mqbridge::security::Certificate;
+use mqbridge::internals::security::Certificate;
 
 /// A temporary folder of test certificates.
 pub struct Pki {

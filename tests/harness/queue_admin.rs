@@ -1,7 +1,9 @@
 //! Runs the operations of the queue commands on a bridge in the test process.
 
 use futures_util::FutureExt;
-use mqbridge::bridge::{Bridge, Condition, Move, PeekDetail, PeekedMessage, QueueAdmin, QueueError, Selector};
+use mqbridge::internals::bridge::{
+    Bridge, Condition, Move, PeekDetail, PeekedMessage, QueueAdmin, QueueError, Selector,
+};
 
 /// The arguments of `queue move`.
 #[derive(Clone, Debug, Default)]

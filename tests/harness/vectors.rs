@@ -6,9 +6,10 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use mqbridge::security::{
-    Certificate, Cipher, CipherPolicy, DirectoryAnswer, HashAlgorithm, Keyring, PrivateKey, Provider, SignatureForm,
-    SignaturePolicy, SignatureVersion, Signer,
+use mqbridge::internals::security::{
+    Authenticity, Certificate, Cipher, CipherPolicy, ClaimedSender, DirectoryAnswer, HashAlgorithm, Keyring,
+    PrivateKey, Provider, PublicKey, ReceivedJwe, SenderIdentity, SignatureForm, SignaturePolicy, SignatureVersion,
+    Signer, VerifiedSignature, WrongOwner,
 };
 use msmq::wire::{
     DeliveryMode, FormatName, Frame, Guid, MessageId, Packet, QueueField, SecurityHeader, SecurityItem, SenderId, Sid,
@@ -234,3 +235,20 @@ impl TryRng for SeededRng {
 }
 
 impl TryCryptoRng for SeededRng {}
+
+/// Determines the sender of a message from its verified signature, in the two steps that the bridge takes.
+pub(crate) fn sender_identity<'a>(
+    message: &UserMessage,
+    authenticity: &Authenticity,
+    ask: impl FnOnce(&SenderId) -> DirectoryAnswer<'a>,
+) -> Result<SenderIdentity, WrongOwner> {
+    let certificate = authenticity.proof().map(VerifiedSignature::certificate);
+    Ok(ClaimedSender::of(message, certificate, ask)?.owner(authenticity))
+}
+
+/// Decrypts a JWE that must be for `key`.
+pub(crate) fn decrypt_jwe(text: &str, key: &PrivateKey) -> Bytes {
+    let jwe = ReceivedJwe::read(text.as_bytes()).expect("a JWE");
+    let decrypted = jwe.open(&Keyring::new(key), PublicKey::MIN_BITS, &mut rand::rng());
+    decrypted.unwrap().expect("it is for this key").0.plaintext
+}

@@ -4,8 +4,8 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mqbridge::bridge::MessageIdAllocator;
-use mqbridge::store::{Medium, NewMessage, Store};
+use mqbridge::internals::bridge::MessageIdAllocator;
+use mqbridge::internals::store::{Medium, NewMessage, Store};
 use msmq::wire::{BaseHeader, DebugHeader, Guid, UserMessage, WideText};
 use serde_json::Value;
 use test_support::event_docs::assert_documented;

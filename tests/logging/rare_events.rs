@@ -4,8 +4,8 @@ use std::sync::mpsc::RecvTimeoutError;
 
 use connector_api::Address;
 use connector_api::memory::PublishResponse;
-use mqbridge::security::SignatureVersion;
-use mqbridge::store::Store;
+use mqbridge::internals::security::SignatureVersion;
+use mqbridge::internals::store::Store;
 use msmq::net::{Clock, dial};
 use msmq::session::{SendToken, SessionSettings};
 use msmq::wire::{AckRequest, DirectField, Guid, QueueField, UserMessage, WideText};

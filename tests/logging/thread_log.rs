@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use mqbridge::telemetry::log::{self, Record, Sink};
+use mqbridge::internals::telemetry::line::Layout;
+use mqbridge::internals::telemetry::log::{self, Record, Sink};
 use test_support::wait::pass;
 use tracing::subscriber::DefaultGuard;
 use tracing_subscriber::layer::SubscriberExt;
@@ -43,7 +44,7 @@ impl ThreadLog {
         let (records, seconds_passed) = (Records::default(), Arc::<AtomicI64>::default());
         let passed = Arc::clone(&seconds_passed);
         let clock = move || Timestamp::now() + SignedDuration::from_secs(passed.load(Ordering::Relaxed));
-        let (layer, handle) = log::layer(&config.log, &[], records.clone(), clock);
+        let (layer, handle) = log::layer(config.log, &[], Layout::Plain, records.clone(), clock);
         handle.apply(&config);
         let guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
         Self { records, seconds_passed, _guard: guard }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use connector_api::memory::PublishResponse;
-use mqbridge::bridge::BridgeParts;
-use mqbridge::store::{Store, StoreOptions};
+use mqbridge::internals::bridge::BridgeParts;
+use mqbridge::internals::store::{Store, StoreOptions};
 use msmq::net::{Clock, SessionLimits, dial};
 use msmq::session::{SendToken, SessionSettings};
 use msmq::wire::{ConnectionParameters, EstablishConnection, Guid, Ping, UserMessage};
@@ -41,7 +41,7 @@ impl Site {
         let options = StoreOptions { quota: bridge::config(setup.path()).store.quota, ..bridge::OPTIONS };
         let store = Store::open(&setup.path().join("store.redb"), options).unwrap();
         let parts = bridge::parts(setup.path(), &setup.system, store);
-        let parts = BridgeParts { places: SessionLimits::new(max_sessions), ..parts };
+        let parts = BridgeParts { session_limits: SessionLimits::new(max_sessions), ..parts };
         Self { running: bridge::start(parts).await, setup, log }
     }
 

@@ -35,7 +35,10 @@ fn events(log: &ThreadLog, event: &str) -> Vec<Value> {
 async fn until_all_routes_forward(running: &RunningBridge) {
     let view = running.bridge.view();
     let wait = until("all routes run", move || {
-        view.status(mqbridge::bridge::Audience::Operator).routes.iter().all(|route| route.state == "forwarding")
+        view.status(mqbridge::internals::bridge::Audience::Operator)
+            .routes
+            .iter()
+            .all(|route| route.state == "forwarding")
     });
     spawn_blocking(|| Handle::current().block_on(wait)).await.unwrap();
 }

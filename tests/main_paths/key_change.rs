@@ -4,7 +4,7 @@ use std::fs;
 
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
-use mqbridge::security::{BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, PrivateKey, Provider};
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, PrivateKey, Provider};
 use msmq::wire::UserMessage;
 
 use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};

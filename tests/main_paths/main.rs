@@ -19,7 +19,7 @@ mod transactions;
 
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
-use mqbridge::security::PrivateKey;
+use mqbridge::internals::security::PrivateKey;
 use testkit::{BrokerOptions, PrivateBroker, TestkitError};
 
 use crate::harness::blocking_machine::BlockingMachine;

@@ -1,9 +1,10 @@
 //! Every kind of message, through every security setting of a route from MSMQ and of a route to MSMQ.
 
+use mqbridge::internals::security::PublicKey;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use mqbridge::security::{
+use mqbridge::internals::security::{
     Authenticity, BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, PrivateKey, Provider, ReceivedJwe,
     SignatureVersion,
 };
@@ -190,7 +191,7 @@ fn read(message: &UserMessage, keys: &Keyring) -> Option<Bytes> {
     assert_eq!(Authenticity::of(message, &mut clear, &ANY_HASH).unwrap().proof().is_some(), message.is_signed());
     let mut body = clear.plaintext().clone();
     while let Some(jwe) = ReceivedJwe::read(&body) {
-        body = jwe.open(keys, &mut rand::rng()).unwrap()?.plaintext;
+        body = jwe.open(keys, PublicKey::MIN_JWE_BITS, &mut rand::rng()).unwrap()?.0.plaintext;
     }
     Some(body)
 }

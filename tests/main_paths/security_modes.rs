@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use lapin::types::AMQPValue;
-use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use msmq::wire::UserMessage;
 use serde_json::Value;
 

@@ -7,14 +7,15 @@ use std::thread;
 use std::time::Duration;
 
 use etherparse::PacketBuilder;
-use mqbridge::commands::decode::capture::{CaptureCounts, CapturedPacket, Ports, is_capture, read_capture};
-use mqbridge::commands::decode::inspection::DecodeOptions;
-use mqbridge::commands::decode::packets::{DecodedRange, decode_file, in_words};
-use mqbridge::security::{Keyring, PrivateKey};
+use mqbridge::internals::commands::decode::capture::{CaptureCounts, CapturedPacket, Ports, is_capture, read_capture};
+use mqbridge::internals::commands::decode::inspection::DecodeOptions;
+use mqbridge::internals::commands::decode::packets::{DecodedRange, in_words};
+use mqbridge::internals::security::{Keyring, PrivateKey};
 use proptest::prelude::*;
 use test_support::hex;
 
 use crate::harness::oracles::captures;
+use crate::harness::oracles::captures::decode_file;
 
 const CLIENT: &str = "10.0.0.1:1050";
 const SERVER: &str = "10.0.0.2:1801";
@@ -186,7 +187,7 @@ const LITTLE: CaptureFormat = CaptureFormat::Pcap { big: false, nano: false };
 fn read(file: &[u8]) -> (Vec<CapturedPacket>, CaptureCounts) {
     assert!(is_capture(file));
     let mut sightings = Vec::new();
-    let tally = read_capture(file, Ports::STANDARD, &mut |sighting| sightings.push(sighting));
+    let tally = read_capture(file, Ports { session: 1801 }, &mut |sighting| sightings.push(sighting));
     (sightings, tally.unwrap())
 }
 
@@ -225,10 +226,10 @@ fn every_file_and_link_gives_the_same_packets() {
             let expected = [&["Ping"][..], &KINDS, &["EstablishConnection"]].concat();
             assert_eq!(names(&sightings), expected, "{format:?} {link:?}");
             assert_eq!(tally.frames, packets.len() as u64);
-            let first = sightings[0].to_json(Ports::STANDARD);
+            let first = sightings[0].to_json(Ports { session: 1801 });
             assert_eq!((&first["time"], &first["frame"]), (&"2023-11-14T22:13:20.5Z".into(), &1.into()), "{format:?}");
             assert_eq!((&first["from"], &first["direction"]), (&CLIENT.into(), &"to-queue-manager".into()));
-            let last = sightings.last().unwrap().to_json(Ports::STANDARD);
+            let last = sightings.last().unwrap().to_json(Ports { session: 1801 });
             assert_eq!((&last["to"], &last["direction"]), (&CLIENT.into(), &"from-queue-manager".into()));
         }
     }
@@ -260,7 +261,11 @@ fn gaps_in_a_capture_are_reported_and_the_next_packet_is_found() {
     assert_eq!((offset, length), (1000, 100));
     let message = golden("frame7_completed").len();
     assert_eq!(kinds(&sightings)[5].1, bytes.len() - message);
-    assert!(sightings[3].piece.to_text().contains("bytes missing in the capture"), "{}", sightings[3].piece.to_text());
+    assert!(
+        in_words(&sightings[3].piece.to_json()).contains("bytes missing in the capture"),
+        "{}",
+        in_words(&sightings[3].piece.to_json())
+    );
 }
 
 #[test]
@@ -291,7 +296,8 @@ fn a_damaged_file_yields_the_earlier_packets_and_the_error_offset() {
     for format in [LITTLE, CaptureFormat::Pcapng { big: true, tsresol: 6 }] {
         let whole = format.file(LinkType::Ethernet, &OUT.connection(&session().concat(), 1000));
         let mut sightings = Vec::new();
-        let cut = read_capture(&whole[..whole.len() - 7], Ports::STANDARD, &mut |sighting| sightings.push(sighting));
+        let cut =
+            read_capture(&whole[..whole.len() - 7], Ports { session: 1801 }, &mut |sighting| sightings.push(sighting));
         let (tally, error) = cut.unwrap_err();
         assert_eq!(names(&sightings)[..3], KINDS[..3], "{format:?}");
         assert!(tally.frames > 3);
@@ -302,7 +308,7 @@ fn a_damaged_file_yields_the_earlier_packets_and_the_error_offset() {
         let mut file = LITTLE.file(LinkType::Raw, &[]);
         file.extend([0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF, 0xFF, 0x7F, 0xFF, 0xFF, 0xFF, 0x7F]);
         file.extend(vec![0; there]);
-        let (_, error) = read_capture(&file[..], Ports::STANDARD, &mut |_| ()).unwrap_err();
+        let (_, error) = read_capture(&file[..], Ports { session: 1801 }, &mut |_| ()).unwrap_err();
         assert!(error.to_string().contains("damaged at byte 24: a block declares more than"), "{error}");
     }
 }
@@ -317,8 +323,9 @@ fn a_packet_is_shown_before_the_capture_ends() {
         let whole = format.file(LinkType::Ethernet, &beginning);
         let (input, mut output) = std::io::pipe().unwrap();
         let (shown, sightings) = mpsc::channel();
-        let reader =
-            thread::spawn(move || read_capture(input, Ports::STANDARD, &mut |sighting| shown.send(sighting).unwrap()));
+        let reader = thread::spawn(move || {
+            read_capture(input, Ports { session: 1801 }, &mut |sighting| shown.send(sighting).unwrap())
+        });
         // The file header may also arrive in pieces.
         output.write_all(&whole[..10]).unwrap();
         output.write_all(&whole[10..]).unwrap();

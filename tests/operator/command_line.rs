@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Parser;
-use mqbridge::commands::send::{Delivery, Lifetime};
-use mqbridge::commands::{Cli, Command, Exit};
-use mqbridge::security::Cipher;
+use mqbridge::internals::commands::send::{Delivery, Lifetime};
+use mqbridge::internals::commands::{Cli, Command, Exit};
+use mqbridge::internals::security::Cipher;
 
 fn parse(arguments: &[&str]) -> Result<Command, String> {
     let arguments = std::iter::once("mqbridge").chain(arguments.iter().copied());

@@ -48,7 +48,7 @@ fn the_prefixes_of_dotnet_change_nothing_in_files_and_flags() {
     }
     let name = r"FormatName:DIRECT=OS:win01\private$\q";
     let words = ["mqbridge", "send", "--to", name, "--response-queue", name, "--admin-queue", name];
-    mqbridge::commands::Cli::definition().try_get_matches_from(words).unwrap();
+    mqbridge::internals::commands::Cli::definition().try_get_matches_from(words).unwrap();
 }
 
 /// The default template ends with this table.

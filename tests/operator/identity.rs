@@ -8,11 +8,11 @@ use std::process::Command;
 use std::sync::Barrier;
 
 use jiff::Timestamp;
-use mqbridge::commands::configuration::control_socket;
-use mqbridge::commands::{CommandContext, Exit};
-use mqbridge::daemon;
-use mqbridge::identity::{CreatedParts, Identity, IdentityError};
-use mqbridge::security::PrivateKey;
+use mqbridge::internals::commands::configuration::control_socket;
+use mqbridge::internals::commands::{CommandContext, Exit};
+use mqbridge::internals::daemon;
+use mqbridge::internals::identity::{CreatedParts, Identity, IdentityError};
+use mqbridge::internals::security::PrivateKey;
 use tempfile::TempDir;
 use test_support::hex;
 
@@ -263,7 +263,7 @@ fn with_require_state_a_missing_state_is_not_created() {
     let dir = Builder::new().build();
     let file = dir.config();
     fs::create_dir(dir.path().join("state")).unwrap();
-    let config = mqbridge::config::load(&file, |_| None).unwrap();
+    let config = mqbridge::internals::config::load(&file, |_| None).unwrap();
     let state = dir.path().join("state");
     let missing = |what: &str| {
         let error = daemon::require_state(&config).unwrap_err().to_string();
@@ -313,7 +313,7 @@ fn the_running_bridge_is_found_whatever_its_configuration_has_become() {
     // An invalid socket setting must not fall back to the default socket, which may be another bridge's.
     let says = |text: &str| {
         fs::write(&file, text).unwrap();
-        mqbridge::config::control_socket(&file, &|_| None)
+        mqbridge::internals::config::control_socket(&file, &|_| None)
     };
     let named = "[queue_manager]\nname = \"bridge01\"\n";
     assert_eq!(says(named), Some("/var/lib/mqbridge/admin.sock".into()));
@@ -359,7 +359,7 @@ fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
     assert_eq!(exit, Exit::Done);
     let (second, made) = make();
     assert!(!made && second.der() != first.der() && second.key() == first.key());
-    let md5 = mqbridge::directory::digest(second.der()).to_string();
+    let md5 = mqbridge::internals::directory::digest(second.der()).to_string();
     assert!(out.contains(&md5) && out.contains(&identity.guid.to_string()), "{out}");
     let (_, out, _) = run("key show --json", &config);
     let json: serde_json::Value = serde_json::from_str(&out).unwrap();

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use mqbridge::config::{self, Route, Senders};
+use mqbridge::internals::config::{self, Route, Senders};
 use msmq::wire::QueuePath;
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use mqbridge::security::PrivateKey;
+use mqbridge::internals::security::PrivateKey;
 use sha2::{Digest, Sha256};
 use test_support::hex;
 

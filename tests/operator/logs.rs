@@ -7,8 +7,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use mqbridge::config::{LogConfig, LogFormat, LogLevel};
-use mqbridge::telemetry::log::{self, LogHandle, Record, Sink};
+use mqbridge::internals::config::{LogConfig, LogFormat, LogLevel};
+use mqbridge::internals::telemetry::line::Layout;
+use mqbridge::internals::telemetry::log::{self, LogHandle, Record, Sink};
 use serde_json::{Value, json};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
@@ -51,7 +52,8 @@ impl TestLog {
         let memory = MemorySink { lines: Arc::default(), room: Arc::new(Mutex::new(usize::MAX)) };
         let now = Arc::new(Mutex::new("2026-11-30T06:22:23.123Z".parse().unwrap()));
         let clock = Arc::clone(&now);
-        let (layer, handle) = log::layer(&config, &["noisy"], memory.clone(), move || *clock.lock().unwrap());
+        let (layer, handle) =
+            log::layer(config, &["noisy"], Layout::Plain, memory.clone(), move || *clock.lock().unwrap());
         let dispatch = tracing::Dispatch::new(tracing_subscriber::registry().with(layer));
         Self { handle, memory, now, dispatch }
     }

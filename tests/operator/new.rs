@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use mqbridge::commands::Cli;
+use mqbridge::internals::commands::Cli;
 use test_support::shell;
 
 use crate::harness::process::mqbridge;

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
+use mqbridge::internals::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 use msmq::wire::{DeliveryMode, OrderAckBody, TransactionHeader, TxSequenceId, UserKind, UserMessage, WideText};
 use msmq::{Sender, SenderError};
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use std::fs;
 use std::process::Command as Process;
 
 use clap::{ArgAction, Command};
-use mqbridge::commands::{Cli, Exit};
+use mqbridge::internals::commands::{Cli, Exit};
 use test_support::shell;
 
 use crate::harness::command::run;

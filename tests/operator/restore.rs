@@ -6,7 +6,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use msmq::wire::UserMessage;
 
 use crate::harness::key_rotation::{done, key, run, state};

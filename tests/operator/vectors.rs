@@ -1,10 +1,12 @@
 //! The decoder's output matches every decodable field of every published test vector.
 
 use bytes::Bytes;
-use mqbridge::commands::decode::packets::{decode_file, packet_to_json, ping_to_json};
+use mqbridge::internals::commands::decode::packets::{in_words, packet_to_json, ping_to_json};
 use msmq::wire::{Frame, Packet, Ping};
 use serde_json::Value;
 use test_support::hex;
+
+use crate::harness::oracles::captures::decode_file;
 
 /// The fields under `expect` that are not compared with the decoder's output, each with the reason.
 const NOT_DECODED: [(&str, &str); 11] = [
@@ -77,7 +79,7 @@ fn a_corrupted_packet_can_be_shown() {
             let mut packet = vector.packet.to_vec();
             packet[at] ^= 0xFF;
             for piece in decode_file(&packet).unwrap_or_default() {
-                assert!(!piece.to_text().is_empty(), "{} with another byte at {at}", vector.name);
+                assert!(!in_words(&piece.to_json()).is_empty(), "{} with another byte at {at}", vector.name);
                 count += 1;
             }
         }

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mqbridge::security::{
-    BodyEncryptionKey, CacheLimits, Cipher, ClearBody, EncryptedBody, KeyCache, Keyring, Lookup, Provider, SendKeyCache,
+use mqbridge::internals::security::{
+    BodyEncryptionKey, CacheLimits, Cipher, ClearBody, EncryptedBody, KeyCache, Keyring, Lookup, LookupKind, Provider,
+    SendKeyCache,
 };
 use msmq::Moment;
 use msmq::wire::{Guid, SecurityItem, UserMessage};
@@ -18,11 +19,10 @@ const LIFETIME: Duration = Duration::from_secs(3600);
 
 fn cache(machines: usize, keys_per_machine: usize) -> KeyCache {
     let count = |count| NonZeroUsize::new(count).unwrap();
-    KeyCache::new(CacheLimits {
-        machines: count(machines),
-        keys_per_machine: count(keys_per_machine),
-        lifetime: LIFETIME,
-    })
+    KeyCache::new(
+        CacheLimits { machines: count(machines), keys_per_machine: count(keys_per_machine), lifetime: LIFETIME },
+        u64::MAX,
+    )
 }
 
 fn at(seconds: u64) -> Moment {
@@ -49,11 +49,11 @@ fn sealed(machine: u32, key: &BodyEncryptionKey) -> UserMessage {
 /// Decrypts a message synchronously through the cache.
 fn receive(cache: &KeyCache, keyring: &Keyring, message: &UserMessage, now: Moment) -> Option<Bytes> {
     let sealed = EncryptedBody::of(message, &any_cipher()).unwrap();
-    let opened = match cache.look_up(&sealed, now) {
+    let opened = match cache.look_up(&sealed, LookupKind::Arrival, now) {
         Lookup::Hit(keys) => sealed.open(&keys, &any_cipher()),
         Lookup::Miss(guard) => {
             let keys = keyring.unwrap(&sealed, &mut rand::rng());
-            guard.land(&keys);
+            guard.complete(&keys);
             let opened = sealed.open(&keys, &any_cipher());
             if let Ok((_, proven)) = &opened {
                 cache.put(proven, now);
@@ -72,17 +72,17 @@ fn a_cached_key_costs_one_rsa_operation_per_lifetime() {
     for second in [0, 1, LIFETIME.as_secs() - 1] {
         assert!(receive(&cache, &keyring, &message, at(second)).is_some());
     }
-    assert_eq!((cache.figures().rsa_operations, cache.figures().hits), (1, 2));
+    assert_eq!((cache.stats().rsa_operations, cache.stats().hits), (1, 2));
     // Using a key does not extend its lifetime.
     assert!(receive(&cache, &keyring, &message, at(LIFETIME.as_secs())).is_some());
-    let figures = cache.figures();
-    assert_eq!((figures.rsa_operations, figures.hits, figures.evictions, figures.keys), (2, 2, 1, 1));
+    let stats = cache.stats();
+    assert_eq!((stats.rsa_operations, stats.hits, stats.evictions, stats.keys), (2, 2, 1, 1));
 
     cache.sweep(at(2 * LIFETIME.as_secs() - 1));
-    assert_eq!(cache.figures().keys, 1);
+    assert_eq!(cache.stats().keys, 1);
     cache.sweep(at(2 * LIFETIME.as_secs()));
-    let figures = cache.figures();
-    assert_eq!((figures.machines, figures.keys, figures.evictions), (0, 0, 2));
+    let stats = cache.stats();
+    assert_eq!((stats.machines, stats.keys, stats.evictions), (0, 0, 2));
 }
 
 #[test]
@@ -94,16 +94,16 @@ fn a_machine_that_floods_loses_its_own_keys() {
     for message in &mine {
         receive(&cache, &keyring, message, at(1)).unwrap();
     }
-    let figures = cache.figures();
-    assert_eq!((figures.machines, figures.keys, figures.evictions), (2, 5, 6));
+    let stats = cache.stats();
+    assert_eq!((stats.machines, stats.keys, stats.evictions), (2, 5, 6));
     receive(&cache, &keyring, &quiet, at(2)).unwrap();
     // The four newest keys are cached; the one before them was evicted.
     for message in &mine[6..] {
         receive(&cache, &keyring, message, at(2)).unwrap();
     }
-    assert_eq!(cache.figures().hits, 5);
+    assert_eq!(cache.stats().hits, 5);
     receive(&cache, &keyring, &mine[5], at(2)).unwrap();
-    assert_eq!((cache.figures().hits, cache.figures().evictions), (5, 7));
+    assert_eq!((cache.stats().hits, cache.stats().evictions), (5, 7));
 }
 
 #[test]
@@ -117,8 +117,8 @@ fn a_key_in_use_outlives_those_that_are_not() {
         receive(&cache, &keyring, &in_use, at(second)).unwrap();
         receive(&cache, &keyring, &in_use, at(second)).unwrap();
     }
-    let figures = cache.figures();
-    assert_eq!((figures.hits, figures.rsa_operations, figures.evictions), (18, 10, 6));
+    let stats = cache.stats();
+    assert_eq!((stats.hits, stats.rsa_operations, stats.evictions), (18, 10, 6));
 }
 
 #[test]
@@ -128,14 +128,14 @@ fn the_least_recently_used_machine_is_evicted() {
     for (machine, second) in [(1, 0), (2, 1), (3, 2), (1, 3), (4, 4)] {
         receive(&cache, &keyring, &sealed(machine, &key), at(second)).unwrap();
     }
-    let figures = cache.figures();
-    assert_eq!((figures.machines, figures.keys, figures.evictions, figures.hits), (3, 3, 1, 1));
+    let stats = cache.stats();
+    assert_eq!((stats.machines, stats.keys, stats.evictions, stats.hits), (3, 3, 1, 1));
     for machine in [1, 3, 4] {
         receive(&cache, &keyring, &sealed(machine, &key), at(5)).unwrap();
     }
-    assert_eq!(cache.figures().hits, 4, "the second machine went");
+    assert_eq!(cache.stats().hits, 4, "the second machine went");
     cache.clear();
-    assert_eq!((cache.figures().machines, cache.figures().keys, cache.figures().evictions), (0, 0, 4));
+    assert_eq!((cache.stats().machines, cache.stats().keys, cache.stats().evictions), (0, 0, 4));
 }
 
 /// A key that fails to decrypt its body is never cached, even briefly.
@@ -157,7 +157,7 @@ fn only_keys_that_decrypted_a_body_are_cached() {
         tried += 1;
         assert!(tried < 20, "a wrong body opens once in 256 times");
     }
-    assert_eq!((cache.figures().keys, cache.figures().machines), (0, 0));
+    assert_eq!((cache.stats().keys, cache.stats().machines), (0, 0));
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn cached_keys_are_not_shared_between_machines() {
     let (cache, keyring, key) = (cache(4, 4), keyring(), sealing_key());
     receive(&cache, &keyring, &sealed(1, &key), at(0)).unwrap();
     receive(&cache, &keyring, &sealed(2, &key), at(0)).unwrap();
-    assert_eq!((cache.figures().hits, cache.figures().rsa_operations), (0, 2));
+    assert_eq!((cache.stats().hits, cache.stats().rsa_operations), (0, 2));
     // The key is not used for another cipher either, whatever the message declares.
     let mut lying = sealed(1, &key);
     lying.properties.encryption_algorithm = Cipher::Aes256.calg();
@@ -182,7 +182,7 @@ fn zeros_behind_a_wrapped_key_do_not_make_it_another_key() {
         *wrapped = SecurityItem::new([&wrapped.data[..], &vec![0; zeros]].concat().into());
         assert_eq!(receive(&cache, &keyring, &message, at(0)).unwrap(), "the body");
     }
-    assert_eq!((cache.figures().keys, cache.figures().rsa_operations), (1, 1));
+    assert_eq!((cache.stats().keys, cache.stats().rsa_operations), (1, 1));
 }
 
 /// Decrypts as the daemon does, with RSA on a blocking thread behind a semaphore.
@@ -194,7 +194,7 @@ async fn receive_among_others(
 ) -> bool {
     let sealed = EncryptedBody::of(&message, &any_cipher()).unwrap();
     for _ in 0..10 {
-        let (keys, _guard) = match cache.look_up(&sealed, Moment::ZERO) {
+        let (keys, _guard) = match cache.look_up(&sealed, LookupKind::Arrival, Moment::ZERO) {
             Lookup::Hit(keys) => return sealed.open(&keys, &any_cipher()).is_ok(),
             Lookup::Joined(pending) => match pending.await {
                 Some(keys) => (keys, None),
@@ -205,7 +205,7 @@ async fn receive_among_others(
                 let (keyring, body) = (Arc::clone(&keyring), sealed.clone());
                 let keys = tokio::task::spawn_blocking(move || keyring.unwrap(&body, &mut rand::rng()));
                 let keys = keys.await.unwrap();
-                guard.land(&keys);
+                guard.complete(&keys);
                 (keys, Some(guard))
             }
         };
@@ -240,11 +240,11 @@ async fn concurrent_misses_cost_one_rsa_operation_for_each_key() {
         }
     }
     assert!(tasks.join_all().await.into_iter().all(|opened| opened));
-    let figures = cache.figures();
+    let stats = cache.stats();
     let expected = u64::from(MACHINES) * KEYS as u64;
-    assert_eq!((figures.rsa_operations, figures.misses), (expected, expected));
-    assert_eq!(figures.hits + figures.joined, expected * (MESSAGES as u64 - 1));
-    assert_eq!((figures.keys as u64, figures.evictions), (expected, 0));
+    assert_eq!((stats.rsa_operations, stats.misses), (expected, expected));
+    assert_eq!(stats.hits + stats.joined, expected * (MESSAGES as u64 - 1));
+    assert_eq!((stats.keys as u64, stats.evictions), (expected, 0));
 }
 
 #[tokio::test]
@@ -252,11 +252,15 @@ async fn a_cancelled_unwrap_lets_the_next_waiter_try() {
     let (cache, keyring, key) = (Arc::new(cache(4, 4)), keyring(), sealing_key());
     let message = sealed(1, &key);
     let body = EncryptedBody::of(&message, &any_cipher()).unwrap();
-    let Lookup::Miss(guard) = cache.look_up(&body, at(0)) else { panic!("the first one is to do it") };
+    let Lookup::Miss(guard) = cache.look_up(&body, LookupKind::Arrival, at(0)) else {
+        panic!("the first one is to do it")
+    };
     let woken = Arc::new(AtomicUsize::new(0));
     let waiting: Vec<_> = (0..3)
         .map(|_| {
-            let Lookup::Joined(pending) = cache.look_up(&body, at(0)) else { panic!("the others are to wait") };
+            let Lookup::Joined(pending) = cache.look_up(&body, LookupKind::Arrival, at(0)) else {
+                panic!("the others are to wait")
+            };
             let woken = Arc::clone(&woken);
             tokio::spawn(async move {
                 let result = pending.await;
@@ -272,7 +276,7 @@ async fn a_cancelled_unwrap_lets_the_next_waiter_try() {
         assert!(waiting.await.unwrap(), "it was cancelled");
     }
     assert!(receive(&cache, &keyring, &message, at(0)).is_some());
-    assert_eq!((cache.figures().misses, cache.figures().joined, cache.figures().rsa_operations), (2, 3, 1));
+    assert_eq!((cache.stats().misses, cache.stats().joined, cache.stats().rsa_operations), (2, 3, 1));
 }
 
 #[test]
@@ -280,7 +284,7 @@ fn keys_for_receivers_are_made_once_too() {
     let sends = SendKeyCache::new(2.try_into().unwrap(), LIFETIME);
     let (first, second) = (key("qm-local-1024"), key("qm-other-1024"));
     let machine = |number: u32| Guid::derived(Guid::NULL, &number.to_string());
-    let make = |number, receiver: &mqbridge::security::PrivateKey, cipher, now| {
+    let make = |number, receiver: &mqbridge::internals::security::PrivateKey, cipher, now| {
         sends.key_for(machine(number), receiver.public(), Provider::Aes, cipher, now, &mut rand::rng()).unwrap()
     };
     let key = make(1, &first, Cipher::Aes256, at(0));

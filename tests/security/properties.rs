@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use mqbridge::security::{
+use mqbridge::internals::security::{
     Authenticity, BadSignature, BodyEncryptionKey, Certificate, Cipher, ClearBody, HashAlgorithm, KeyForm, Keyring,
     PrivateKey, Provider, SignError, SignatureForm, SignatureVersion, Signer,
 };

@@ -3,7 +3,7 @@
 
 use SignatureVersion::{V1, V2, V3};
 use bytes::Bytes;
-use mqbridge::security::{Authenticity, BadSignature, ClearBody, SignaturePolicy, SignatureVersion};
+use mqbridge::internals::security::{Authenticity, BadSignature, ClearBody, SignaturePolicy, SignatureVersion};
 use msmq::wire::{QueueField, SecurityItem, UserMessage, WideText};
 
 use crate::harness::vectors::{ANY_HASH, message, sent, sign, signed, vector};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mqbridge::security::{BadAuthority, ChainPosition, Trust, Untrusted};
+use mqbridge::internals::security::{BadAuthority, ChainPosition, Trust, Untrusted};
 
 use crate::harness::pki::{AUTHORITY, CertificateRequest, LEAF, Pki};
 

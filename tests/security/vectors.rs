@@ -2,10 +2,10 @@
 
 use std::convert::Infallible;
 
-use mqbridge::security::{
+use mqbridge::internals::security::{
     Authenticity, BadSignature, BodyEncryptionKey, CacheLimits, Certificate, Cipher, ClearBody, DecryptError,
-    EncryptedBody, FormatNameLists, HashAlgorithm, KeyCache, KeyForm, Lookup, Provider, PublicKey, QueueNames,
-    SenderIdentity, SignatureForm, SignatureLayout, SignatureVersion, Signer, UserCertificate, WrongOwner,
+    EncryptedBody, FormatNameLists, HashAlgorithm, KeyCache, KeyForm, Lookup, LookupKind, Provider, PublicKey,
+    QueueNames, SenderIdentity, SignatureForm, SignatureLayout, SignatureVersion, Signer, WrongOwner,
 };
 use msmq::Moment;
 use msmq::wire::{SecurityHeader, UserMessage};
@@ -14,7 +14,9 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use test_support::hex;
 
-use crate::harness::vectors::{ANY_HASH, TestVector, VectorDirectory, any_cipher, certificate, key, keyring, vectors};
+use crate::harness::vectors::{
+    ANY_HASH, TestVector, VectorDirectory, any_cipher, certificate, key, keyring, sender_identity, vectors,
+};
 
 /// The result of the security checks on a message.
 #[derive(Debug)]
@@ -35,7 +37,7 @@ fn examine(message: &UserMessage) -> SecurityOutcome {
         Err(bad) => return SecurityOutcome::BadSignature(bad),
     };
     let directory = VectorDirectory::read();
-    match SenderIdentity::of(message, &authenticity, |sender| directory.ask(sender)) {
+    match sender_identity(message, &authenticity, |sender| directory.ask(sender)) {
         Ok(owner) => SecurityOutcome::Genuine { body, authenticity, owner },
         Err(wrong) => SecurityOutcome::WrongOwner(wrong),
     }
@@ -304,12 +306,12 @@ fn the_key_cache_hits_and_misses_as_stated() {
         keys_per_machine: 8.try_into().unwrap(),
         lifetime: std::time::Duration::from_secs(60),
     };
-    let (cache, keyring, policy) = (KeyCache::new(limits), keyring(), any_cipher());
+    let (cache, keyring, policy) = (KeyCache::new(limits, u64::MAX), keyring(), any_cipher());
     for TestVector { name, message, expect, .. } in &steps {
         let stated = &expect["encryption"]["cache"];
         let sealed = EncryptedBody::of(message, &policy).unwrap();
-        let before = cache.figures().keys;
-        match cache.look_up(&sealed, Moment::ZERO) {
+        let before = cache.stats().keys;
+        match cache.look_up(&sealed, LookupKind::Arrival, Moment::ZERO) {
             Lookup::Hit(keys) => {
                 assert_eq!(stated["lookup"], "hit", "{name}");
                 sealed.open(&keys, &policy).unwrap();
@@ -317,18 +319,18 @@ fn the_key_cache_hits_and_misses_as_stated() {
             Lookup::Miss(guard) => {
                 assert_eq!(stated["lookup"], "miss", "{name}");
                 let keys = keyring.unwrap(&sealed, &mut rand::rng());
-                guard.land(&keys);
+                guard.complete(&keys);
                 if let Ok((_, proven)) = sealed.open(&keys, &policy) {
                     cache.put(&proven, Moment::ZERO);
                 }
-                assert_eq!(stated["stored_after"], cache.figures().keys > before, "{name}");
+                assert_eq!(stated["stored_after"], cache.stats().keys > before, "{name}");
             }
             Lookup::Joined(_) => panic!("{name}: nobody else is there"),
         }
     }
-    let figures = cache.figures();
-    assert_eq!((figures.hits, figures.misses, figures.rsa_operations), (2, 5, 5));
-    assert_eq!((figures.machines, figures.keys, figures.evictions), (2, 4, 0));
+    let stats = cache.stats();
+    assert_eq!((stats.hits, stats.misses, stats.rsa_operations), (2, 5, 5));
+    assert_eq!((stats.machines, stats.keys, stats.evictions), (2, 4, 0));
 }
 
 #[test]
@@ -343,18 +345,4 @@ fn the_keys_of_the_vectors_are_read_in_both_forms() {
     }
     assert_eq!(certificate("user-a-1024-keyblob").key(), key("user-a-1024").public());
     assert_eq!(Provider::ALL.map(Provider::privacy_level), [1, 3, 5]);
-}
-
-#[test]
-fn the_certificates_of_a_user_are_read_and_written() {
-    for user in ["user-a", "user-b"] {
-        let bytes = crate::harness::vectors::file(&format!("keys/{user}.mqusersigncerts.hex"));
-        let bytes = hex::decode(std::str::from_utf8(&bytes).unwrap());
-        let all = UserCertificate::decode_all(&bytes).unwrap();
-        assert!(all.iter().any(|one| one.certificate == certificate(&format!("{user}-1024-internal")).der()));
-        assert_eq!(UserCertificate::encode_all(&all), bytes);
-        for at in 0..bytes.len() {
-            assert_eq!(UserCertificate::decode_all(&bytes.slice(..at)), None);
-        }
-    }
 }

@@ -9,12 +9,15 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 
 use bytes::Bytes;
-use mqbridge::store::{Depth, Enqueued, NewMessage, Position, QueueId, SetAside, Store, StoreError, StoredMessage};
+use mqbridge::internals::store::{
+    Depth, Enqueued, NewMessage, Position, QueueId, SetAside, Store, StoreError, StoredMessage,
+};
 use msmq::wire::MessageId;
 
 use crate::harness::memory_store::{
     MemoryDisk, NOW, SeededRng, TIMEOUT, answer, block_on, id, message, options, read_all, submit_together,
 };
+use crate::harness::moves::Moves;
 
 /// The state that a client of the store expects, based on its requests and their results.
 #[derive(Default)]
@@ -493,7 +496,7 @@ fn acknowledged_messages_survive_sigkill() {
 /// Checks the simulated disk itself. The seeds are independent of each other and of the machine.
 #[test]
 fn the_disk_loses_what_was_not_synced() {
-    use mqbridge::store::Medium;
+    use mqbridge::internals::store::Medium;
     let disk: Arc<MemoryDisk> = MemoryDisk::new();
     disk.set_length(4096).unwrap();
     disk.write(0, &[1; 1024]).unwrap();

@@ -22,7 +22,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use mqbridge::store::{
+use mqbridge::internals::store::{
     Enqueued, InSequence, NewMessage, Offer, OfferCallback, Position, QueueId, Refusal, RetentionQueue, ReturnAddress,
     SequenceKey, Store, StoreError, StoreOptions, StoredMessage, Stream, WritePolicy,
 };
@@ -30,6 +30,7 @@ use msmq::sequence::{OrderCheck, SequencePosition};
 use msmq::wire::TxSequenceId;
 
 use crate::harness::memory_store::{MemoryDisk, NOW, block_on, frames, id, memory, message, options, put, read_all};
+use crate::harness::moves::Moves;
 
 const WITHOUT_ROWS: [WritePolicy; 2] = [WritePolicy::Late, WritePolicy::Never];
 

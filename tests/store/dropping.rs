@@ -1,6 +1,6 @@
 //! Dropping queues is atomic, applies only to empty queues and never causes a number to be reused.
 
-use mqbridge::store::{QueueId, Store, StoreError};
+use mqbridge::internals::store::{QueueId, Store, StoreError};
 
 use crate::harness::memory_store::{block_on, message, options, put, submit};
 

@@ -1,6 +1,6 @@
 //! Position-preserving moves and store epochs, on which the numbering of transactional messages depends.
 
-use mqbridge::store::{Depth, NewMessage, Position, Store};
+use mqbridge::internals::store::{Depth, NewMessage, Position, Store};
 
 use crate::harness::memory_store::{MemoryDisk, SeededRng, block_on, message, options, put, read_all};
 

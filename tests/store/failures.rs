@@ -4,12 +4,13 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use mqbridge::store::{Depth, Position, Store, StoreError};
+use mqbridge::internals::store::{Depth, Position, Store, StoreError};
 
 use crate::harness::memory_store::{
     SeededRng, TIMEOUT, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
     submit_together, wait_until,
 };
+use crate::harness::moves::Moves;
 
 /// Retries `attempt` until it succeeds.
 fn eventually<T>(mut attempt: impl FnMut() -> Result<T, StoreError>) -> T {
@@ -278,7 +279,7 @@ fn a_damaged_row_header_is_detected_and_the_counts_recover_when_the_queue_is_emp
     let store = Store::open_on(disk, options()).unwrap();
     assert!(matches!(store.reader(queue).next(9, 9), Err(StoreError::Unreadable { position, .. }) if position == bad));
     assert!(matches!(store.oldest(queue), Err(StoreError::Unreadable { position, .. }) if position == bad));
-    let why = mqbridge::store::SetAside { origin: "q".into(), class: 1, reason: "r".into(), at: 1 };
+    let why = mqbridge::internals::store::SetAside { origin: "q".into(), class: 1, reason: "r".into(), at: 1 };
     let moved = block_on(store.set_aside(queue, bad, failed, why));
     assert!(matches!(moved, Err(StoreError::Unreadable { position, .. }) if position == bad));
     block_on(store.remove(queue, vec![bad])).unwrap();

@@ -4,12 +4,13 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
-use mqbridge::store::{Depth, Enqueued, NewMessage, SetAside, Store, StoreError, StoreOptions};
+use mqbridge::internals::store::{Depth, Enqueued, NewMessage, SetAside, Store, StoreError, StoreOptions};
 
 use crate::harness::memory_store::{
     LIFETIME, MemoryDisk, NOW, SeededRng, block_on, frames, id, memory, message, options, put, read_all, stored,
     submit, submit_all, submit_together,
 };
+use crate::harness::moves::Moves;
 
 fn expect_stored(outcome: &Result<Enqueued, StoreError>) {
     stored(outcome);
@@ -292,9 +293,13 @@ fn an_acknowledgment_is_committed_atomically_with_its_operation() {
                     submit(&store, second).map(drop)
                 }
                 AcknowledgedOperation::Removed => block_on(store.remove_with(queue, vec![first], acknowledgment)),
-                AcknowledgedOperation::SetAside => {
-                    block_on(store.set_aside_with(queue, first, failed, aside("q"), acknowledgment))
-                }
+                AcknowledgedOperation::SetAside => block_on(store.move_with(
+                    queue,
+                    first,
+                    failed,
+                    mqbridge::internals::store::Reason::Set(aside("q")),
+                    acknowledgment,
+                )),
             };
             let found = disk.after_power_loss(&mut random);
             drop(store);

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use mqbridge::store::{Depth, Enqueued, Store, StoreError};
+use mqbridge::internals::store::{Depth, Enqueued, Store, StoreError};
 
 use crate::harness::memory_store::{
     SeededRng, TIMEOUT, answer, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,

@@ -1,11 +1,12 @@
 //! Compares the store with a simple model for random sequences of operations, restarts and power losses.
 
+use crate::harness::moves::Moves;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mqbridge::store::{
+use mqbridge::internals::store::{
     Depth, Enqueued, NewMessage, Position, QueueId, Reader, SetAside, Store, StoreError, StoreOptions,
 };
 use msmq::wire::MessageId;

@@ -1,6 +1,6 @@
 //! Notes: key-value records that the store keeps for other modules.
 
-use mqbridge::store::{Note, NoteCategory, Store};
+use mqbridge::internals::store::{Note, NoteCategory, Store};
 
 use crate::harness::memory_store::{MemoryDisk, block_on, options};
 

@@ -4,7 +4,7 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::{env, io};
 
-use mqbridge::store::{Medium, Store, StoreError};
+use mqbridge::internals::store::{Medium, Store, StoreError};
 
 use crate::harness::memory_store::{SeededRng, memory, message, options, stored, submit, submit_together};
 

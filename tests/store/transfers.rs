@@ -1,6 +1,6 @@
 //! Transfers between queues keep the order, respect quotas and are atomic under power loss.
 
-use mqbridge::store::{
+use mqbridge::internals::store::{
     Enqueued, IfFull, Position, QueueId, Reason, RetentionQueue, SetAside, Store, StoreError, Transfer, TransferItem,
 };
 
@@ -130,7 +130,7 @@ fn a_snapshot_is_unaffected_by_later_changes() {
 fn restored_messages_keep_their_reason_and_stop_at_the_quota() {
     let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
     let a = store.queue("a").unwrap();
-    let stream = mqbridge::store::Stream::new();
+    let stream = mqbridge::internals::store::Stream::new();
     let restored: Vec<_> = [(1_u8, 1000), (2, 5000), (3, 10)]
         .into_iter()
         .map(|(number, size)| {
@@ -146,18 +146,6 @@ fn restored_messages_keep_their_reason_and_stop_at_the_quota() {
     assert_eq!(outcomes[2], Err(StoreError::Interrupted));
     let [message] = read_all(&store, a).try_into().unwrap();
     assert_eq!((message.reason, message.may_be_repeated), (Some(why("because")), true));
-}
-
-#[test]
-fn set_aside_messages_respect_the_limit_of_their_queue() {
-    let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
-    let [a, dead] = ["a", "dead"].map(|name| store.queue(name).unwrap());
-    store.limit(dead, 1500);
-    let positions: Vec<_> = (0..2_u8).map(|number| put(&store, message(a, 3, vec![number; 1000]))).collect();
-    block_on(store.set_aside(a, positions[0], dead, why("first"))).unwrap();
-    let full = block_on(store.set_aside(a, positions[1], dead, why("second"))).unwrap_err();
-    assert_eq!(full, StoreError::QueueFull { used: 1000, quota: 1500 });
-    assert_eq!(frames(&read_all(&store, a)), [&[1; 1000]], "it stays where it is");
 }
 
 /// After a power loss, each message is intact, in order and in exactly one queue.

@@ -5,7 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use mqbridge::store::{BrokerMessageKey, Enqueued, NewMessage, SequenceKey, Store, StoreOptions, StoredMessage};
+use mqbridge::internals::store::{
+    BrokerMessageKey, Enqueued, NewMessage, SequenceKey, Store, StoreOptions, StoredMessage,
+};
 use msmq::wire::{DeliveryMode, Frame, Guid, MessageId, Packet, UserMessage};
 use sha2::{Digest, Sha256};
 use test_support::hex;
@@ -44,7 +46,7 @@ fn described(stored: &StoredMessage) -> String {
 }
 
 /// Returns options with a duplicate history that never expires, so that the fixtures' age does not matter.
-fn patient() -> StoreOptions {
+fn state() -> StoreOptions {
     StoreOptions { history_lifetime: std::time::Duration::from_secs(1 << 40), ..options() }
 }
 
@@ -62,7 +64,7 @@ fn every_message_of_every_earlier_version_is_there_in_its_order() {
         let (_directory, path) = unpacked(name);
         let written_by = meta(&path)["version"];
         assert!(name.starts_with(&format!("format-{written_by}")));
-        let store = Store::open(&path, patient()).unwrap();
+        let store = Store::open(&path, state()).unwrap();
         let expected = manifest(name);
         assert!(expected.values().map(Vec::len).sum::<usize>() >= 252);
         let queues: Vec<String> = store.queues().into_iter().map(|(queue, _)| queue).collect();
@@ -84,7 +86,7 @@ fn every_message_of_every_earlier_version_is_there_in_its_order() {
         drop(store);
         assert_eq!(meta(&path)["version"], 4, "{name}: an earlier version must not open it any more");
         // Check again after the conversion.
-        let store = Store::open(&path, patient()).unwrap();
+        let store = Store::open(&path, state()).unwrap();
         for (queue, messages) in &expected {
             let stored = read_all(&store, store.queue(queue).unwrap());
             assert_eq!(&stored.iter().map(described).collect::<Vec<_>>(), messages, "{name}");
@@ -100,9 +102,9 @@ fn a_kill_or_a_power_loss_at_any_point_of_a_conversion_leaves_a_whole_store() {
         let is_converted = |operations: u64| {
             let disk = original.copy();
             disk.die_in(operations);
-            let is_converted = Store::open_on(disk.clone(), patient()).is_ok();
+            let is_converted = Store::open_on(disk.clone(), state()).is_ok();
             for found in [disk.copy(), disk.after_power_loss(&mut SeededRng(operations))] {
-                let store = Store::open_on(found, patient()).unwrap();
+                let store = Store::open_on(found, state()).unwrap();
                 for (queue, messages) in &expected {
                     let stored = read_all(&store, store.find(queue).unwrap());
                     assert_eq!(&stored.iter().map(described).collect::<Vec<_>>(), messages, "{name}, {operations}");
@@ -119,7 +121,7 @@ fn a_kill_or_a_power_loss_at_any_point_of_a_conversion_leaves_a_whole_store() {
 fn the_duplicate_history_of_earlier_versions_is_kept() {
     for (name, _) in STATES {
         let (_directory, path) = unpacked(name);
-        let store = Store::open(&path, patient()).unwrap();
+        let store = Store::open(&path, state()).unwrap();
         let orders = store.queue(r"private$\orders").unwrap();
         let source = |machine: u8| format!("{machine:08x}-aaaa-4bbb-8ccc-ddddeeeeffff").parse::<Guid>().unwrap();
         let again = |machine, ordinal| {

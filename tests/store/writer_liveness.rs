@@ -4,7 +4,7 @@ use std::sync::{Arc, Condvar, Mutex, mpsc};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use mqbridge::store::{Medium, Store, WriterLiveness};
+use mqbridge::internals::store::{Medium, Store, WriterLiveness};
 
 use crate::harness::memory_store::{MemoryDisk, TIMEOUT, answer, message, options};
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use jiff::Timestamp;
-use mqbridge::identity::Identity;
+use mqbridge::internals::identity::Identity;
 
 use crate::harness::key_rotation::{done, key, locked, state, with_directory};
 

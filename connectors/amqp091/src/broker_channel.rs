@@ -66,8 +66,8 @@ impl BrokerChannel {
     }
 
     /// Checks that the exchange or queue exists.
-    pub(crate) async fn look(&self, place: &BrokerEntity, name: ShortString) -> lapin::Result<()> {
-        self.request("a passive declaration", passive::look(&self.raw, place, name)).await
+    pub(crate) async fn look(&self, entity: &BrokerEntity, name: ShortString) -> lapin::Result<()> {
+        self.request("a passive declaration", passive::look(&self.raw, entity, name)).await
     }
 
     pub(crate) async fn close(&self) -> lapin::Result<()> {

@@ -23,7 +23,7 @@ pub(crate) struct ChannelLimit {
     /// The number of channels that the previous connection was allowed. If zero, a refusal affects no other route.
     pub(crate) most: usize,
     /// The broker's reply text.
-    pub(crate) said: String,
+    pub(crate) reply: String,
 }
 
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ impl ChannelLimit {
     /// Returns a limit of `most` channels if `reason` shows that the broker closed the connection over a channel limit.
     pub(crate) fn of(reason: &str, most: usize) -> Option<Self> {
         // The reply code has other causes too, so match on the text.
-        reason.contains("number of channels opened").then(|| Self { most, said: reason.to_owned() })
+        reason.contains("number of channels opened").then(|| Self { most, reply: reason.to_owned() })
     }
 
     /// Returns the fault of a route that waits for a channel.
@@ -48,7 +48,7 @@ impl ChannelLimit {
         let cause = "the broker's channel limit is reached";
         let remedy = "raise the limit of the user (rabbitmqctl set_user_limits) or of the node (channel_max_per_node), or \
                       close channels of other clients";
-        Fault::new(FaultKind::Other, cause, remedy).because(format!("{cause} ({}); {remedy}", self.said))
+        Fault::new(FaultKind::Other, cause, remedy).because(format!("{cause} ({}); {remedy}", self.reply))
     }
 }
 

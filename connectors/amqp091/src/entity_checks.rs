@@ -16,17 +16,17 @@ const CONSUMER_POLLS: u32 = 20;
 const CONSUMER_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Returns why an exchange or queue is missing or unusable, or an error if the connection fails.
-pub(crate) async fn missing(link: &BrokerConnection, place: &BrokerEntity) -> Result<Option<Fault>, OpenError> {
-    let (BrokerEntity::Exchange(name) | BrokerEntity::Queue(name)) = place;
+pub(crate) async fn missing(link: &BrokerConnection, entity: &BrokerEntity) -> Result<Option<Fault>, OpenError> {
+    let (BrokerEntity::Exchange(name) | BrokerEntity::Queue(name)) = entity;
     let Ok(short) = ShortString::try_new(name.as_str()) else {
-        let reason = format!("{place}: AMQP allows names of at most 255 bytes, but this one has {}", name.len());
+        let reason = format!("{entity}: AMQP allows names of at most 255 bytes, but this one has {}", name.len());
         return Ok(Some(Fault::plain(FaultKind::Other, reason)));
     };
-    if matches!(place, BrokerEntity::Exchange(name) if name.is_empty()) {
+    if matches!(entity, BrokerEntity::Exchange(name) if name.is_empty()) {
         return Ok(None);
     }
     let channel = link.spare_channel().await?;
-    match channel.look(place, short).await {
+    match channel.look(entity, short).await {
         Ok(()) => {
             link.keep(channel);
             Ok(None)
@@ -34,10 +34,10 @@ pub(crate) async fn missing(link: &BrokerConnection, place: &BrokerEntity) -> Re
         // The broker has closed the channel.
         Err(error) if error.is_amqp_soft_error() => {
             let hint = if refuses_access(&error) { NO_PERMISSION_HINT } else { "" };
-            let reason = format!("{place}: {}{hint}", describe(&error));
+            let reason = format!("{entity}: {}{hint}", describe(&error));
             let Some(cause) = absence(&error) else { return Ok(Some(Fault::plain(FaultKind::Other, reason))) };
-            let fault = Fault::plain(FaultKind::Other, format!("{place}: {cause}")).because(reason);
-            Ok(Some(fault.edit(|it| it.subject = place.to_string())))
+            let fault = Fault::plain(FaultKind::Other, format!("{entity}: {cause}")).because(reason);
+            Ok(Some(fault.edit(|it| it.subject = entity.to_string())))
         }
         Err(error) => Err(error.into()),
     }
@@ -81,8 +81,8 @@ pub(crate) async fn wait_for_closed_consumers(channel: &BrokerChannel, queue: &S
 }
 
 /// Returns why a queue cannot be consumed if it is a stream, or an error if the connection fails.
-pub(crate) async fn unfit(link: &BrokerConnection, place: &BrokerEntity) -> Result<Option<Fault>, OpenError> {
-    let (BrokerEntity::Exchange(name) | BrokerEntity::Queue(name)) = place;
+pub(crate) async fn unfit(link: &BrokerConnection, entity: &BrokerEntity) -> Result<Option<Fault>, OpenError> {
+    let (BrokerEntity::Exchange(name) | BrokerEntity::Queue(name)) = entity;
     // A name that is too long is reported as missing instead.
     let Ok(queue) = ShortString::try_new(name.as_str()) else { return Ok(None) };
     Ok(is_stream(link, &queue).await?.then(|| stream(name)))

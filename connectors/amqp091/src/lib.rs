@@ -228,18 +228,18 @@ impl Connector for Amqp091Connector {
     }
 
     fn inlet(&self, options: InletOptions) -> BoxFuture<'_, Box<dyn Inlet>> {
-        let lane = &self.consuming;
-        lane.start();
+        let pool = &self.consuming;
+        pool.start();
         async move {
             self.departures.finish(&options.address).await;
             let options = &options;
             let open = |link: Arc<BrokerConnection>| async move {
                 self.declarations.declare(&options.route, &link, Usage::Reading).await?;
-                let (subscriber, reporter) = (Arc::clone(&self.subscriber), Arc::clone(&lane.settings.reporter));
+                let (subscriber, reporter) = (Arc::clone(&self.subscriber), Arc::clone(&pool.settings.reporter));
                 let inlet = inlet::inlet(link, options.clone(), subscriber, reporter, Arc::clone(&self.departures));
                 opening::cancel_safe(inlet.boxed(), &options.address, &self.departures).await
             };
-            lane.open(&options.route, open).await
+            pool.open(&options.route, open).await
         }
         .boxed()
     }

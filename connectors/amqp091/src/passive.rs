@@ -7,8 +7,8 @@ use lapin::{Channel, ExchangeKind, Queue};
 
 /// Checks that the exchange or queue exists. A passive declaration changes nothing, and most releases do not require
 /// the configure permission for it.
-pub(crate) async fn look(channel: &Channel, place: &BrokerEntity, name: ShortString) -> lapin::Result<()> {
-    match place {
+pub(crate) async fn look(channel: &Channel, entity: &BrokerEntity, name: ShortString) -> lapin::Result<()> {
+    match entity {
         BrokerEntity::Exchange(_) => {
             let passive = ExchangeDeclareOptions { passive: true, ..ExchangeDeclareOptions::default() };
             // A passive declaration ignores the exchange type.

@@ -46,14 +46,14 @@ struct PoolState {
 
 /// A connection of one route. It is closed when this is dropped.
 pub(crate) struct OwnConnection {
-    lane: Arc<SupervisedConnection>,
+    supervised: Arc<SupervisedConnection>,
     pool: Weak<ConnectionPool>,
     number: usize,
 }
 
 impl Drop for OwnConnection {
     fn drop(&mut self) {
-        self.lane.stop();
+        self.supervised.stop();
         if let Some(pool) = self.pool.upgrade() {
             pool.state().further.remove(&self.number);
         }
@@ -101,25 +101,25 @@ impl ConnectionPool {
     where
         F: Future<Output = Result<T, OpenError>>,
     {
-        let _notice = WaitReasonGuard { lanes: self, route };
+        let _notice = WaitReasonGuard { pool: self, route };
         if let Some(pause) = self.routes.pause(route) {
             sleep(pause).await;
         }
         let (mut failures, mut number) = (0, 0);
         loop {
-            let lane = self.lane(number);
-            let refusal = lane.refusal().map(|limit| limit.fault());
+            let supervised = self.supervised(number);
+            let refusal = supervised.refusal().map(|limit| limit.fault());
             let is_refused = refusal.is_some();
             if let Some(fault) = refusal {
                 self.hold_up(route, fault);
             }
             let link = if number == 0 {
-                lane.link().await
-            } else if let Ok(link) = timeout(EXTRA_CONNECTION_TIMEOUT, lane.link()).await {
+                supervised.link().await
+            } else if let Ok(link) = timeout(EXTRA_CONNECTION_TIMEOUT, supervised.link()).await {
                 link
             } else {
                 if !is_refused {
-                    self.hold_up(route, self.no_further_connection(number, &lane.present_status()));
+                    self.hold_up(route, self.no_further_connection(number, &supervised.present_status()));
                 }
                 number = 0;
                 continue;
@@ -162,43 +162,44 @@ impl ConnectionPool {
             }
             state.next_own += 1;
             let number = state.next_own;
-            let lane = self.add_lane(&mut state, number, &format!("for route {route}"), node.unwrap_or(0));
-            OwnConnection { lane, pool: Arc::downgrade(self), number }
+            let supervised = self.add_supervised(&mut state, number, &format!("for route {route}"), node.unwrap_or(0));
+            OwnConnection { supervised, pool: Arc::downgrade(self), number }
         };
-        let link = timeout(EXTRA_CONNECTION_TIMEOUT, own.lane.link_or_failure()).await.ok()??;
+        let link = timeout(EXTRA_CONNECTION_TIMEOUT, own.supervised.link_or_failure()).await.ok()??;
         Some((link, own))
     }
 
     /// Closes the further connections that have no channel, and on which none is being opened.
     pub(crate) fn close_unused(&self) {
         let mut state = self.state();
-        let unused = state.further.extract_if(.., |_, lane| Arc::strong_count(lane) == 1 && lane.is_unused());
-        unused.for_each(|(_, lane)| lane.stop());
+        let unused =
+            state.further.extract_if(.., |_, supervised| Arc::strong_count(supervised) == 1 && supervised.is_unused());
+        unused.for_each(|(_, supervised)| supervised.stop());
     }
 
     /// Starts closing all connections permanently.
     pub(crate) fn stop(&self) {
         self.state().is_closed = true;
-        self.all().iter().for_each(|lane| lane.stop());
+        self.all().iter().for_each(|supervised| supervised.stop());
     }
 
     /// Waits until all connections are closed.
     pub(crate) async fn closed(&self) {
         let all = self.all();
-        join_all(all.iter().map(|lane| lane.closed())).await;
+        join_all(all.iter().map(|supervised| supervised.closed())).await;
     }
 
     /// Returns the connection with this zero-based index, creating it on first use.
-    fn lane(&self, number: usize) -> Arc<SupervisedConnection> {
+    fn supervised(&self, number: usize) -> Arc<SupervisedConnection> {
         let mut state = self.state();
-        if let Some(lane) = if number == 0 { Some(&state.first) } else { state.further.get(&number) } {
-            return Arc::clone(lane);
+        if let Some(supervised) = if number == 0 { Some(&state.first) } else { state.further.get(&number) } {
+            return Arc::clone(supervised);
         }
-        self.add_lane(&mut state, number, &(number + 1).to_string(), self.settings.first_uri)
+        self.add_supervised(&mut state, number, &(number + 1).to_string(), self.settings.first_uri)
     }
 
     /// `suffix` ends the connection's name, so that operators can tell the connections apart.
-    fn add_lane(
+    fn add_supervised(
         &self,
         state: &mut PoolState,
         number: usize,
@@ -207,12 +208,12 @@ impl ConnectionPool {
     ) -> Arc<SupervisedConnection> {
         let mut settings = Settings { first_uri, ..Settings::clone(&self.settings) };
         settings.broker.connection_name = format!("{} {suffix}", self.settings.broker.connection_name);
-        let lane = Arc::new(SupervisedConnection::new(self.purpose, &Arc::new(settings), number, &self.status));
+        let supervised = Arc::new(SupervisedConnection::new(self.purpose, &Arc::new(settings), number, &self.status));
         if !state.is_closed {
-            lane.start();
-            state.further.insert(number, Arc::clone(&lane));
+            supervised.start();
+            state.further.insert(number, Arc::clone(&supervised));
         }
-        lane
+        supervised
     }
 
     /// Returns the fault to report when `full` connections have no free channel and the next one is not up.
@@ -257,12 +258,12 @@ impl ConnectionPool {
 
 /// A guard that clears a route's wait reason when the route stops waiting, on success or cancellation.
 struct WaitReasonGuard<'a> {
-    lanes: &'a ConnectionPool,
+    pool: &'a ConnectionPool,
     route: &'a str,
 }
 
 impl Drop for WaitReasonGuard<'_> {
     fn drop(&mut self) {
-        self.lanes.reasons().remove(self.route);
+        self.pool.reasons().remove(self.route);
     }
 }

@@ -31,15 +31,15 @@ pub(crate) async fn connect(settings: &Settings, limit: Duration) -> Result<Brok
 /// close the connection, is a finding too.
 pub(crate) async fn each(
     settings: &Settings,
-    places: &[BrokerEntity],
+    entities: &[BrokerEntity],
     limit: Duration,
     query: impl for<'a> Fn(&'a BrokerConnection, &'a BrokerEntity) -> Finding<'a>,
 ) -> Result<Vec<Fault>, Fault> {
     let limit = limit / 2;
     let mut link = connect(settings, limit).await?;
     let (mut findings, mut failures) = (Vec::new(), 0);
-    for (index, place) in places.iter().enumerate() {
-        let reason = match timeout(limit, query(&link, place)).await {
+    for (index, entity) in entities.iter().enumerate() {
+        let reason = match timeout(limit, query(&link, entity)).await {
             Ok(Ok(finding)) => {
                 findings.extend(finding);
                 continue;
@@ -47,10 +47,10 @@ pub(crate) async fn each(
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no answer within {} s", limit.as_secs_f32()),
         };
-        let fault = Fault::plain(FaultKind::Connection, format!("{}: cannot check {place}: {reason}", link.peer));
+        let fault = Fault::plain(FaultKind::Connection, format!("{}: cannot check {entity}: {reason}", link.peer));
         findings.push(fault);
         failures += 1;
-        let left = places.len() - index - 1;
+        let left = entities.len() - index - 1;
         if left == 0 || failures == MAX_FAILURES {
             let rest =
                 Fault::plain(FaultKind::Connection, format!("{left} more exchanges and queues were not checked"));

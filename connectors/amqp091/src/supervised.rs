@@ -27,8 +27,8 @@ enum Lifecycle {
 pub(crate) struct SupervisedConnection {
     purpose: ConnectionPurpose,
     settings: Arc<Settings>,
-    board: Arc<SharedStatus>,
-    course: Mutex<Lifecycle>,
+    shared: Arc<SharedStatus>,
+    lifecycle: Mutex<Lifecycle>,
 }
 
 impl SupervisedConnection {
@@ -39,45 +39,50 @@ impl SupervisedConnection {
         number: usize,
         pool: &Arc<PoolStatus>,
     ) -> Self {
-        let board = SharedStatus {
+        let shared = SharedStatus {
             status: watch::Sender::new(Status::Connecting { attempt: 0, fault: None }),
             link: watch::Sender::new(None),
             limit: Mutex::new(None),
             number,
             pool: Arc::clone(pool),
         };
-        Self { purpose, settings: Arc::clone(settings), board: Arc::new(board), course: Mutex::new(Lifecycle::New) }
+        Self {
+            purpose,
+            settings: Arc::clone(settings),
+            shared: Arc::new(shared),
+            lifecycle: Mutex::new(Lifecycle::New),
+        }
     }
 
     /// Starts the supervisor, unless it has already been started.
     pub(crate) fn start(&self) {
-        let mut course = self.course();
-        if matches!(*course, Lifecycle::New) {
+        let mut lifecycle = self.lifecycle();
+        if matches!(*lifecycle, Lifecycle::New) {
             let stop = CancellationToken::new();
-            *course = Lifecycle::Running(stop.clone().drop_guard());
-            let (settings, board) = (Arc::clone(&self.settings), Arc::clone(&self.board));
-            tokio::spawn(Supervisor { purpose: self.purpose, settings, board, stop }.run());
+            *lifecycle = Lifecycle::Running(stop.clone().drop_guard());
+            let (settings, shared) = (Arc::clone(&self.settings), Arc::clone(&self.shared));
+            tokio::spawn(Supervisor { purpose: self.purpose, settings, shared, stop }.run());
         }
     }
 
     /// Returns whether the connection is up and has no channel. One that has learned a channel limit is still needed.
     pub(crate) fn is_unused(&self) -> bool {
-        self.board.link.borrow().as_ref().is_some_and(|link| link.channels.is_empty() && !link.channels.is_limited())
+        self.shared.link.borrow().as_ref().is_some_and(|link| link.channels.is_empty() && !link.channels.is_limited())
     }
 
     /// Returns the current status without starting the connection.
     pub(crate) fn present_status(&self) -> Status {
-        self.board.status.borrow().clone()
+        self.shared.status.borrow().clone()
     }
 
     /// Returns the channel limit if the broker closed the last connection over its very first channel.
     pub(crate) fn refusal(&self) -> Option<ChannelLimit> {
-        self.board.limit().clone().filter(|limit| limit.most == 0)
+        self.shared.limit().clone().filter(|limit| limit.most == 0)
     }
 
     /// Waits until the connection is up and returns it. Never resolves after the final close.
     pub(crate) async fn link(&self) -> Arc<BrokerConnection> {
-        let mut links = self.board.link.subscribe();
+        let mut links = self.shared.link.subscribe();
         let link = links.wait_for(Option::is_some).await.ok().and_then(|link| link.clone());
         match link {
             Some(link) => link,
@@ -88,7 +93,7 @@ impl SupervisedConnection {
 
     /// Like [`link`](Self::link), but returns `None` when the next attempt to connect fails.
     pub(crate) async fn link_or_failure(&self) -> Option<Arc<BrokerConnection>> {
-        let mut status = self.board.status.subscribe();
+        let mut status = self.shared.status.subscribe();
         let failure = async {
             while status.changed().await.is_ok() && !matches!(*status.borrow(), Status::Connecting { attempt: 1.., .. })
             {
@@ -103,22 +108,22 @@ impl SupervisedConnection {
 
     /// Starts closing the connection permanently.
     pub(crate) fn stop(&self) {
-        let was = std::mem::replace(&mut *self.course(), Lifecycle::Closed);
+        let was = std::mem::replace(&mut *self.lifecycle(), Lifecycle::Closed);
         if matches!(was, Lifecycle::New) {
-            self.board.set_status(Status::Closed);
+            self.shared.set_status(Status::Closed);
         }
     }
 
     /// Waits until the connection is closed.
     pub(crate) async fn closed(&self) {
-        let mut status = self.board.status.subscribe();
+        let mut status = self.shared.status.subscribe();
         // The supervisor has its own timeout; this one applies if the runtime is too busy to run it.
         if timeout(CLOSE_LIMIT + CLOSE_LIMIT / 5, status.wait_for(|status| *status == Status::Closed)).await.is_err() {
-            self.board.set_status(Status::Closed);
+            self.shared.set_status(Status::Closed);
         }
     }
 
-    fn course(&self) -> MutexGuard<'_, Lifecycle> {
-        self.course.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lifecycle(&self) -> MutexGuard<'_, Lifecycle> {
+        self.lifecycle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

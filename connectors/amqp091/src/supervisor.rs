@@ -51,7 +51,7 @@ impl SharedStatus {
 pub(crate) struct Supervisor {
     pub(crate) purpose: ConnectionPurpose,
     pub(crate) settings: Arc<Settings>,
-    pub(crate) board: Arc<SharedStatus>,
+    pub(crate) shared: Arc<SharedStatus>,
     pub(crate) stop: CancellationToken,
 }
 
@@ -67,26 +67,26 @@ impl Supervisor {
         let mut failures = 0;
         let (reporter, purpose) = (&self.settings.reporter, self.purpose.word());
         while let Some(mut link) = self.connect(reason.take(), &mut failures).await {
-            let limit = self.board.limit().clone();
+            let limit = self.shared.limit().clone();
             // A route that waits for a channel retries on a new connection each time; do not log those connections.
             let is_news = limit.as_ref().is_none_or(|limit| limit.most > 0);
             link.channels = ChannelLimiter::within(limit);
             let link = Arc::new(link);
             // Subscribe before anyone can publish: lapin discards events that have no listener.
             let events = link.connection.events_listener();
-            self.board.set_status(Status::Up { peer: link.peer.clone() });
+            self.shared.set_status(Status::Up { peer: link.peer.clone() });
             if is_news {
                 reporter.up(purpose, &link.peer, None);
             }
-            self.board.link.send_replace(Some(Arc::clone(&link)));
+            self.shared.link.send_replace(Some(Arc::clone(&link)));
             let end = self.watch(&link, events, &mut failures).await;
-            self.board.link.send_replace(None);
+            self.shared.link.send_replace(None);
             match end {
                 ConnectionEnd::Lost(fault) => {
                     let why = reporter.explain(fault.clone());
                     let limit = ChannelLimit::of(&why.reveal().reason, link.channels.peak());
                     let is_news = is_news || limit.as_ref().is_none_or(|limit| limit.most > 0);
-                    *self.board.limit() = limit;
+                    *self.shared.limit() = limit;
                     let lost = fault.edit(|it| it.reason = format!("connection to {} lost: {}", link.peer, it.reason));
                     link.give_up(reporter.explain(lost));
                     if is_news {
@@ -101,13 +101,13 @@ impl Supervisor {
                 }
             }
         }
-        self.board.set_status(Status::Closed);
+        self.shared.set_status(Status::Closed);
         reporter.closed(purpose);
     }
 
     /// Tries the URIs in turn until one connects. Returns `None` if the supervisor is stopped first.
     async fn connect(&self, fault: Option<Fault>, failures: &mut u32) -> Option<BrokerConnection> {
-        self.board.set_status(Status::Connecting { attempt: 0, fault });
+        self.shared.set_status(Status::Connecting { attempt: 0, fault });
         let settings = self.settings.as_ref();
         let open = |uri, credentials: Arc<Credentials>| async move {
             let index = credentials.uris.iter().position(|listed| *listed == uri).unwrap_or(0);
@@ -115,7 +115,7 @@ impl Supervisor {
             BrokerConnection::open(uri, settings, self.purpose, CONNECT_TIMEOUT).await.map_err(Fault::from)
         };
         tokio::select! {
-            link = settings.reporter.connect(self.purpose.word(), failures, open, |status| self.board.set_status(status)) => Some(link),
+            link = settings.reporter.connect(self.purpose.word(), failures, open, |status| self.shared.set_status(status)) => Some(link),
             () = self.stop.cancelled() => None,
         }
     }
@@ -184,12 +184,12 @@ impl Supervisor {
         link.blocked.send_replace(true);
         let fault = Fault::new(FaultKind::Other, why, "free memory or disk on the broker").because(why);
         self.settings.reporter.blocked(self.purpose.word(), &link.peer, &fault);
-        self.board.set_status(Status::Blocked { peer: link.peer.clone(), fault });
+        self.shared.set_status(Status::Blocked { peer: link.peer.clone(), fault });
     }
 
     fn show_unblocked(&self, link: &BrokerConnection) {
         link.blocked.send_replace(false);
         self.settings.reporter.unblocked(self.purpose.word(), &link.peer);
-        self.board.set_status(Status::Up { peer: link.peer.clone() });
+        self.shared.set_status(Status::Up { peer: link.peer.clone() });
     }
 }

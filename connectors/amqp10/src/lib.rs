@@ -172,7 +172,7 @@ impl Connector for Amqp10Connector {
     }
 
     fn missing<'a>(&'a self, wanted: &'a [BrokerEntity], limit: Duration) -> BoxFuture<'a, Result<Vec<Fault>, Fault>> {
-        let questions = wanted.iter().filter_map(|place| match place {
+        let questions = wanted.iter().filter_map(|entity| match entity {
             BrokerEntity::Exchange(name) if name.is_empty() => None,
             BrokerEntity::Exchange(name) => Some(NodeCheck::Exchange(name)),
             BrokerEntity::Queue(name) => Some(NodeCheck::Source(name)),

@@ -18,8 +18,8 @@ struct HealthState {
 }
 
 pub(super) fn router(view: Arc<BridgeView>) -> Router {
-    let patient = HealthState { view, turn: BlockingReadGate::new() };
-    Router::new().route("/livez", get(alive)).route("/readyz", get(ready)).with_state(patient)
+    let state = HealthState { view, turn: BlockingReadGate::new() };
+    Router::new().route("/livez", get(alive)).route("/readyz", get(ready)).with_state(state)
 }
 
 /// Handles `/livez`, which fails if a restart would help. It reads only memory, so a stuck disk does not block it.
@@ -79,7 +79,7 @@ mod tests {
             guid: Guid::from_random([1; 16]),
             store: store.clone(),
             connectors: BTreeMap::new(),
-            places: SessionLimits::new(10),
+            session_limits: SessionLimits::new(10),
             keyring: Keyring::default(),
             credentials: None,
             directory: None,
@@ -91,8 +91,8 @@ mod tests {
     }
 
     async fn livez(view: &Arc<BridgeView>) -> (u16, String) {
-        let patient = HealthState { view: Arc::clone(view), turn: BlockingReadGate::new() };
-        let (status, text) = alive(State(patient)).await;
+        let state = HealthState { view: Arc::clone(view), turn: BlockingReadGate::new() };
+        let (status, text) = alive(State(state)).await;
         (status.as_u16(), text)
     }
 

@@ -15,7 +15,7 @@ pub const EVERY: Duration = Duration::from_secs(10);
 pub const KEPT: usize = 360;
 /// The most series kept; routes take precedence over destinations. This bounds memory at 13 MB (24 bytes per sample,
 /// and a capacity of up to 512 samples per series).
-pub const MAX_SERIES: usize = 1024;
+pub(crate) const MAX_SERIES: usize = 1024;
 
 /// The kind of object that a series of samples describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]

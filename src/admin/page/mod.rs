@@ -26,7 +26,8 @@ use msmq::Moment;
 use msmq::net::{Clock, Stop};
 use serde::Serialize;
 
-pub use self::history::{EVERY, History, HistoryExcerpt, KEPT, MAX_SERIES, Sample, SeriesExcerpt, SeriesKind};
+pub(crate) use self::history::HistoryExcerpt;
+pub use self::history::{EVERY, History, KEPT};
 pub use self::host::Hosts;
 use super::read_gate::BlockingReadGate;
 use crate::bridge::{Audience, BridgeView, Disclosure, RecentRefusal, RefusalStatus, SetAsideQueue, Status};

@@ -31,7 +31,7 @@ const SUSPECT_PAUSE_FACTOR: u32 = 4;
 /// Decrypts message bodies, with a cached symmetric key or else an RSA operation on the CPU pool. Transparent routes
 /// have none. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct BodyDecryptor(Arc<Inner>);
+pub(crate) struct BodyDecryptor(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -88,7 +88,7 @@ pub(crate) struct Interrupted;
 
 /// Statistics of body decryption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DecryptionStats {
+pub(crate) struct DecryptionStats {
     /// Statistics of the symmetric key cache.
     pub cache: KeyCacheStats,
     /// Total time spent in RSA operations.
@@ -100,7 +100,7 @@ pub struct DecryptionStats {
 impl BodyDecryptor {
     pub(crate) fn from_config(config: &Config, keyring: Keyring, clock: Clock) -> Self {
         let KeyCacheConfig { machines, keys_per_machine, lifetime, memory } = config.key_cache;
-        let cache = KeyCache::with_memory(CacheLimits { machines, keys_per_machine, lifetime }, memory);
+        let cache = KeyCache::new(CacheLimits { machines, keys_per_machine, lifetime }, memory);
         Self::new(keyring, cache, CpuPool::all_but_one(), clock)
     }
 
@@ -190,7 +190,7 @@ impl BodyDecryptor {
     /// Looks up the body's key in the cache, and returns the keyring that was current at that moment.
     fn look_up(&self, body: &EncryptedBody, kind: LookupKind) -> (Arc<Keyring>, Lookup) {
         let keyring = self.keyring();
-        (Arc::clone(&keyring), self.0.cache.look_up_as(body, kind, self.0.clock.now()))
+        (Arc::clone(&keyring), self.0.cache.look_up(body, kind, self.0.clock.now()))
     }
 
     /// Decrypts with keys that `unwrapped_by` has produced. Caches the right one, unless the keyring has been replaced.
@@ -290,9 +290,9 @@ impl BodyDecryptor {
     }
 
     /// Returns the current statistics.
-    pub fn figures(&self) -> DecryptionStats {
+    pub(crate) fn stats(&self) -> DecryptionStats {
         DecryptionStats {
-            cache: self.0.cache.figures(),
+            cache: self.0.cache.stats(),
             rsa_time: Duration::from_nanos(self.0.rsa_time.load(Ordering::Relaxed)),
             private_keys: self.keyring().holdings(),
         }

@@ -26,7 +26,7 @@ pub struct Credentials {
 
 /// Signs and encrypts outgoing MSMQ messages (MS-MQQB 3.1.7.1.4, 3.1.7.1.5). Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct MessageProtector(Arc<Inner>);
+pub(crate) struct MessageProtector(Arc<Inner>);
 
 /// The shared state for signing and encrypting on the CPU pool.
 #[derive(Debug)]

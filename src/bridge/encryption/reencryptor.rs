@@ -11,7 +11,7 @@ use crate::security::{Cipher, ClearBody, EncryptError, Jwe, JweEncryptError, Pro
 
 /// Re-encrypts a route's decrypted bodies for another machine, so that the broker never sees plaintext. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Reencryptor {
+pub(crate) struct Reencryptor {
     reseal: Arc<Reseal>,
     protector: MessageProtector,
     /// The last key that was logged as too short.
@@ -29,7 +29,7 @@ pub(crate) enum ReencryptionKey {
 
 /// A re-encrypted body.
 #[derive(Debug)]
-pub enum Resealed {
+pub(crate) enum Resealed {
     /// Encrypted in MSMQ's format.
     Msmq {
         /// The message with the re-encrypted body.
@@ -104,8 +104,8 @@ impl Reencryptor {
         if bits >= least {
             return;
         }
-        let said = self.short.lock().unwrap_or_else(PoisonError::into_inner).replace(key.clone());
-        if said.as_ref() != Some(key) {
+        let logged = self.short.lock().unwrap_or_else(PoisonError::into_inner).replace(key.clone());
+        if logged.as_ref() != Some(key) {
             tracing::warn!(
                 event = "jwe_key_short", machine = %self.reseal.machine, bits, least,
                 "the recipient's key is shorter than JWE requires (RFC 7518 4.3) and is used anyway; give the \

@@ -9,7 +9,7 @@ use msmq::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage};
 use super::protector::{Credentials, ProtectError};
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::{SignAs, SigningOptions};
-use crate::directory::{CertificateDigest, Directory, UserDetail, UserQuery};
+use crate::directory::{CacheMode, CertificateDigest, Directory, UserDetail, UserQuery};
 use crate::security::{Certificate, SignError, SignatureForm, SignatureVersion, Signer, fill_signed_defaults};
 
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl MessageSigner {
     async fn account(&self, certificate: &Certificate) -> Result<Sid, ProtectError> {
         let directory = self.directory.as_ref().ok_or_else(|| no_account(false))?;
         let query = UserQuery::by_certificate(CertificateDigest(certificate.digest()), UserDetail::Certificates);
-        let user = directory.user_for(&query, false).await?;
+        let user = directory.user(&query, CacheMode::Cached).await?;
         let user = user.filter(|user| user.certificates.contains(certificate.der()));
         user.map(|user| user.sid.clone()).ok_or_else(|| no_account(directory.is_kept_elsewhere()))
     }

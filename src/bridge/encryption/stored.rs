@@ -54,6 +54,6 @@ impl KeyMatcher {
 
 /// Returns `None` unless `text` is a JWE for the keyring. One that only another program can decrypt counts as empty.
 fn decrypt_jwe(text: &[u8], keyring: &Keyring) -> Option<Bytes> {
-    let outcome = ReceivedJwe::read(text)?.open_with_min_bits(keyring, PublicKey::MIN_BITS, &mut rand::rng());
+    let outcome = ReceivedJwe::read(text)?.open(keyring, PublicKey::MIN_BITS, &mut rand::rng());
     Some(outcome.transpose()?.map_or_default(|(jwe, _)| jwe.plaintext))
 }

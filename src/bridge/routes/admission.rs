@@ -17,7 +17,7 @@ use crate::config::{Accepts, Expiry, Privacy, QueueManagerConfig};
 /// Admission checks for incoming messages: the queue must be known and of the right kind, and the message must not be
 /// expired, too large or of an unsupported type (MS-MQQB 3.1.5.8.2, 3.1.5.8.5, 3.1.7.1.2).
 #[derive(Debug)]
-pub struct Admission {
+pub(crate) struct Admission {
     own: Guid,
     names: Reloadable<OwnNames>,
     routes: Reloadable<RouteTable>,
@@ -42,7 +42,7 @@ pub(crate) struct ResolvedRoute {
 
 impl Admission {
     /// `own` is this queue manager's GUID. `clock_skew` is the tolerance for the sender's clock in the expiry check.
-    pub fn new(
+    pub(crate) fn new(
         own: Guid,
         names: OwnNames,
         routes: Reloadable<RouteTable>,
@@ -63,13 +63,13 @@ impl Admission {
     }
 
     /// Returns the current route table.
-    pub fn routes(&self) -> Arc<RouteTable> {
+    pub(crate) fn routes(&self) -> Arc<RouteTable> {
         self.routes.now()
     }
 
     /// Returns whether `name` certainly refers to a queue of this machine. A fully qualified host name that is not in
     /// `accept_as` could belong to another machine. `called` is the local address that the sender connected to.
-    pub fn is_ours(&self, name: &FormatName, called: IpAddr) -> bool {
+    pub(crate) fn is_ours(&self, name: &FormatName, called: IpAddr) -> bool {
         match name {
             FormatName::Direct(direct) => {
                 self.names.now().why_exactly(direct, called).is_some()
@@ -132,7 +132,7 @@ impl Admission {
 
     /// Returns the route that accepts a message of `size` bytes, or the reason for refusing it. `called` is the local
     /// address that the sender connected to; `now` is Unix time in seconds.
-    pub fn judge(
+    pub(crate) fn judge(
         &self,
         message: &UserMessage,
         size: usize,
@@ -209,7 +209,7 @@ impl Admission {
     }
 
     /// Returns the route of a queue, given any of its format names.
-    pub fn find(&self, name: &FormatName, called: IpAddr) -> Result<Arc<RouteEntry>, Rejection> {
+    pub(crate) fn find(&self, name: &FormatName, called: IpAddr) -> Result<Arc<RouteEntry>, Rejection> {
         let routes = self.routes();
         let unknown = |nearest| Rejection::UnknownQueue { name: name.to_string(), nearest, registered: None };
         let found = match name {
@@ -246,7 +246,7 @@ impl Admission {
     }
 
     /// Returns whether `name` is one of this machine's administration queues for acknowledgments of sent messages.
-    pub fn is_acks(&self, name: &FormatName, called: IpAddr) -> bool {
+    pub(crate) fn is_acks(&self, name: &FormatName, called: IpAddr) -> bool {
         match name {
             FormatName::Direct(direct) => {
                 self.names.now().mean(direct, called) && [ACKS, ARRIVAL_ACKS].iter().any(|it| is_private(direct, it))

@@ -6,7 +6,7 @@ use crate::security::{Authenticity, SenderIdentity, SignatureVersion};
 /// later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a header of the message")]
-pub struct AuthenticationFlags {
+pub(crate) struct AuthenticationFlags {
     /// The signature is valid and the certificate belongs to the sender.
     pub authenticated: bool,
     /// The signature is valid, but the certificate's owner is not verified.

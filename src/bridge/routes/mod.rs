@@ -31,16 +31,16 @@ use msmq::wire::{FormatName, Guid, QueuePath};
 use tokio::sync::watch;
 
 use self::foreign::{ForeignComputerEntry, prefix_of};
-pub use self::mode::BodyHandling;
+pub(crate) use self::mode::BodyHandling;
 use self::order_gate::OrderGate;
 use self::pace::ConfirmPace;
-pub use self::policies::DirectoryAccess;
+pub(crate) use self::policies::DirectoryAccess;
 pub(super) use self::policies::listed_access;
 use self::registered::{QueueIdRecords, QueueObject};
 use self::rejection::AccessListSource;
 use self::replies::{OwnQueues, ReplyAddresses};
 use self::space::LastOverflow;
-pub use self::table::{RouteTable, RouteTableError};
+pub(crate) use self::table::{RouteTable, RouteTableError};
 use crate::bridge::encryption::decrypted::DecryptedBodies;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
@@ -54,7 +54,7 @@ use crate::telemetry::RouteCounters;
 
 /// The runtime state of a route from MSMQ to a broker.
 #[derive(Debug)]
-pub struct RouteEntry {
+pub(crate) struct RouteEntry {
     /// The route's configuration.
     pub config: config::Route,
     /// The foreign computer that owns the queue, if any.
@@ -221,7 +221,7 @@ impl RouteEntry {
 
 /// The settings and services shared by all routes.
 #[derive(Clone, Debug)]
-pub struct RouteServices {
+pub(crate) struct RouteServices {
     /// The GUID of this queue manager.
     pub own: Guid,
     /// Tolerance for the sender's clock in expiry checks.
@@ -231,9 +231,9 @@ pub struct RouteServices {
     /// Maps the response queues of messages to reply addresses.
     pub replies: Reloadable<ReplyAddresses>,
     /// Decrypts bodies.
-    pub opener: BodyDecryptor,
+    pub decryptor: BodyDecryptor,
     /// Re-encrypts bodies.
-    pub sealer: MessageProtector,
+    pub protector: MessageProtector,
 }
 
 impl RouteServices {
@@ -252,8 +252,8 @@ impl RouteServices {
             replies: Reloadable::new(
                 replies::reply_addresses(&config.return_routes, own_queues, protector.locator()).await,
             ),
-            opener: decryptor.clone(),
-            sealer: protector.clone(),
+            decryptor: decryptor.clone(),
+            protector: protector.clone(),
         }
     }
 }

@@ -9,29 +9,29 @@ use crate::security::CipherPolicy;
 
 /// The route's security mode. A transparent route has no decryptor, so it cannot decrypt a body by mistake.
 #[derive(Clone, Debug)]
-pub enum BodyHandling {
+pub(crate) enum BodyHandling {
     /// The ciphertext and its wrapped key are forwarded unchanged.
     Transparent,
     /// Encrypted bodies are decrypted.
     NonTransparent {
         /// The decryptor. All routes share it, and with it the key cache.
-        opener: BodyDecryptor,
+        decryptor: BodyDecryptor,
         /// The allowed ciphers and key sizes.
         ciphers: CipherPolicy,
         /// The re-encryptor, if the route encrypts the bodies again for their consumer.
-        resealer: Option<Reencryptor>,
+        reencryptor: Option<Reencryptor>,
     },
 }
 
 impl BodyHandling {
     pub(super) fn new(config: &config::Route, services: &RouteServices) -> Self {
-        let RouteServices { opener: decryptor, sealer: protector, .. } = services;
+        let RouteServices { decryptor, protector, .. } = services;
         match config.mode {
             SecurityMode::Transparent => Self::Transparent,
             SecurityMode::NonTransparent => Self::NonTransparent {
-                opener: decryptor.clone(),
+                decryptor: decryptor.clone(),
                 ciphers: policies::ciphers(&config.from.ciphers),
-                resealer: config.reseal.clone().map(|recipient| Reencryptor::new(recipient, protector.clone())),
+                reencryptor: config.reseal.clone().map(|recipient| Reencryptor::new(recipient, protector.clone())),
             },
         }
     }

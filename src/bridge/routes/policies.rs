@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use super::RouteTableError;
 use super::rejection::AccessListSource;
 use crate::config::{self, CipherChoice, Hash, Signature};
-use crate::directory::{Directory, PathName, Unavailable};
+use crate::directory::{CacheMode, Directory, PathName, Unavailable};
 use crate::security::{AccessList, CipherPolicy, HashAlgorithm, SignaturePolicy, SignatureVersion, Trust};
 
 /// The directory's access control for a local queue.
 #[derive(Clone, Debug)]
-pub enum DirectoryAccess {
+pub(crate) enum DirectoryAccess {
     /// A fixed access list, valid until the directory is reloaded.
     List(AccessList),
     /// The access list must be looked up for each message under this path.
@@ -87,7 +87,9 @@ pub(in crate::bridge) async fn listed_access(
             }
             continue;
         }
-        let Some(access) = directory.queue_by_path(&path).await?.and_then(|entry| entry.access.clone()) else {
+        let Some(access) =
+            directory.queue_by_path(&path, CacheMode::Cached).await?.and_then(|entry| entry.access.clone())
+        else {
             continue;
         };
         listed.insert(identity, DirectoryAccess::List(access));

@@ -16,11 +16,13 @@ use self::records::shown_as;
 use super::foreign::ForeignComputerTable;
 use super::{RouteEntry, RouteTable};
 use crate::bridge::services::live::Reloadable;
-use crate::directory::{Answer, Directory, PathName, Queue, RegistrationStatus, Unavailable, optional_machine};
+use crate::directory::{
+    Answer, CacheMode, Directory, PathName, Queue, RegistrationStatus, Unavailable, optional_machine,
+};
 
 /// The object of a route's public queue in an external directory, such as Active Directory.
 #[derive(Debug)]
-pub struct QueueObject {
+pub(crate) struct QueueObject {
     /// The path name under which it is looked up.
     pub path: PathName,
     known: Mutex<LookupState>,
@@ -155,15 +157,10 @@ impl QueueObject {
 }
 
 impl RouteEntry {
-    /// Looks up the route's queue in an external directory; `None` if it was never listed. Set `is_anew` to bypass the
-    /// cache before refusing a message.
-    pub(crate) async fn ask(&self, directory: &dyn Directory, is_anew: bool, clock: Clock) -> Answer<Queue> {
+    /// Looks up the route's queue in an external directory; `None` if it was never listed.
+    pub(crate) async fn ask(&self, directory: &dyn Directory, mode: CacheMode, clock: Clock) -> Answer<Queue> {
         let Some(object) = &self.object else { return Ok(None) };
-        let answer = if is_anew {
-            directory.queue_by_path_anew(&object.path).await
-        } else {
-            directory.queue_by_path(&object.path).await
-        };
+        let answer = directory.queue_by_path(&object.path, mode).await;
         let is_registered = || self.records.has_any_of(&directory.name());
         let answer = match answer {
             // A bridge that is not registered does not wait for every domain of the forest to confirm that.
@@ -226,7 +223,7 @@ pub(crate) fn take_over(
     for route in routes.entries().iter().filter(|route| route.config.from.in_directory) {
         let from = &route.config.from;
         let path = PathName { machine: route.machine(name).to_owned(), queue: from.queue.clone() };
-        let Some(Ok(Some(queue))) = directory.queue_by_path(&path).now_or_never() else { continue };
+        let Some(Ok(Some(queue))) = directory.queue_by_path(&path, CacheMode::Cached).now_or_never() else { continue };
         let private_id = queue.private_id.filter(|_| !is_fixed(route));
         // A configured or store-assigned number keeps its queue, because senders may already use it.
         let other =
@@ -336,7 +333,7 @@ impl DirectoryPoller {
         let routes = self.source.routes();
         for route in &routes {
             // Problems are logged when the answer is recorded.
-            let _ = route.ask(self.directory.as_ref(), false, self.clock).await;
+            let _ = route.ask(self.directory.as_ref(), CacheMode::Cached, self.clock).await;
         }
         knows_computers
             && !routes.iter().filter_map(|route| route.object.as_ref()).any(|object| object.pending_reason().is_some())

@@ -6,10 +6,10 @@ use msmq::wire::{Guid, MessageClass};
 use crate::config::names::machine_address::MachineAddress;
 use crate::security::{AccessDenied, BadSignature, DecryptError, Untrusted, WrongOwner};
 
-/// The reason for refusing a message. [`Rejection::terms`] gives the acknowledgment class and metric label; `Display`
+/// The reason for refusing a message. [`Rejection::code`] gives the acknowledgment class and metric label; `Display`
 /// gives the text for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Rejection {
+pub(crate) enum Rejection {
     /// `Flags.DQ` is 0.
     #[error("the message has no destination queue")]
     NoDestination,
@@ -152,7 +152,7 @@ pub enum Rejection {
 
 /// One of the two time limits of an MSMQ message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TimeLimitKind {
+pub(crate) enum TimeLimitKind {
     /// `TimeToReachQueue`. When it passes, the sender discards the message too.
     ReachQueue,
     /// `TimeToBeReceived`.
@@ -170,7 +170,7 @@ impl TimeLimitKind {
 
 /// The source of an access list for a queue. A sender must be allowed by every list that exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AccessListSource {
+pub(crate) enum AccessListSource {
     /// `from.senders`.
     Route,
     /// `access` of a `[[queue]]` in the directory file.
@@ -202,25 +202,25 @@ pub struct RefusalCode {
 impl Rejection {
     /// Returns whether a refused transactional message consumes its sequence number. One that exceeded
     /// `TimeToReachQueue` does not: the sender discards it too and skips the number.
-    pub const fn takes_its_turn(&self) -> bool {
+    pub(crate) const fn takes_its_turn(&self) -> bool {
         !matches!(self, Self::Expired { aim: TimeLimitKind::ReachQueue, .. })
     }
 
     /// Returns whether the message is addressed to another machine, or to an alias that is not configured. A
     /// transactional message then stays with its sender, which would delete it on a negative acknowledgment.
-    pub const fn is_for_others(&self) -> bool {
+    pub(crate) const fn is_for_others(&self) -> bool {
         matches!(self, Self::OtherHost { .. } | Self::OtherQueueManager { .. })
     }
 
     /// Returns whether the refused message is dead-lettered here if its sender requested that. A sender that was
     /// denied access gets no dead letters.
-    pub const fn leaves_dead_letter(&self) -> bool {
+    pub(crate) const fn leaves_dead_letter(&self) -> bool {
         !matches!(self, Self::AccessDenied { .. } | Self::AccountDenied(_))
     }
 
     /// Returns whether the destination is not a queue of this machine. No sequence state is kept for such names,
     /// because their number is unbounded.
-    pub const fn has_no_queue(&self) -> bool {
+    pub(crate) const fn has_no_queue(&self) -> bool {
         matches!(
             self,
             Self::NoDestination
@@ -232,7 +232,7 @@ impl Rejection {
     }
 
     /// Returns the acknowledgment class and metric label.
-    pub const fn terms(&self) -> RefusalCode {
+    pub(crate) const fn code(&self) -> RefusalCode {
         match self {
             Self::NoDestination => RefusalCode::NO_DESTINATION,
             Self::UnknownQueue { .. } => RefusalCode::UNKNOWN_QUEUE,

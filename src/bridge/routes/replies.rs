@@ -16,7 +16,7 @@ use crate::config::{AmqpSource, Brokers, Config, Destination, ReturnRoute, Route
 
 /// Maps an MSMQ response queue to the broker queue whose route delivers to it, for use as the reply-to address.
 #[derive(Debug, Default)]
-pub struct ReplyAddresses {
+pub(crate) struct ReplyAddresses {
     /// The sources of routes, by the lower-case format name of their destination.
     fixed: HashMap<String, Vec<AmqpSource>>,
     /// The sources of the routes that send each message to its own reply-to address.
@@ -28,7 +28,7 @@ pub struct ReplyAddresses {
 impl ReplyAddresses {
     /// Builds the map from these routes; the first one wins if several deliver to the same queue. `spellings` returns a
     /// queue's other format names.
-    pub fn new(routes: &[ReturnRoute], spellings: impl Fn(&FormatName) -> Vec<FormatName>) -> Self {
+    pub(crate) fn new(routes: &[ReturnRoute], spellings: impl Fn(&FormatName) -> Vec<FormatName>) -> Self {
         let mut addresses = Self::default();
         for route in routes {
             match &route.to.queue {
@@ -41,11 +41,6 @@ impl ReplyAddresses {
             }
         }
         addresses
-    }
-
-    /// Returns the broker address for replies to `queue`.
-    pub fn of(&self, queue: &FormatName) -> Option<&str> {
-        self.sources(queue).next().map(|source| source.queue.as_str())
     }
 
     /// Like [`Self::of`], for a service on the broker of `connector`.
@@ -75,7 +70,7 @@ fn identity(name: &FormatName) -> String {
 
 /// Maps a broker address to the local MSMQ queue that is forwarded to it. Covers only routes with a fixed routing key.
 #[derive(Debug, Default)]
-pub struct OwnQueues {
+pub(crate) struct OwnQueues {
     /// Connector and queue of each route, by exchange and routing key.
     by_address: HashMap<(String, String), Vec<(String, FormatName)>>,
     /// The broker queues that routes to MSMQ consume.

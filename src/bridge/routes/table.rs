@@ -18,7 +18,7 @@ use crate::store::{QueueId, Store, StoreError};
 
 /// The routes, indexed by every name that a sender can use.
 #[derive(Clone, Debug, Default)]
-pub struct RouteTable {
+pub(crate) struct RouteTable {
     entries: Vec<Arc<RouteEntry>>,
     by_name: HashMap<String, usize>,
     by_path: HashMap<String, usize>,
@@ -93,7 +93,7 @@ impl RouteTable {
     ///
     /// # Errors
     /// Returns every error found.
-    pub fn build(
+    pub(crate) fn build(
         config: &config::Config,
         services: &RouteServices,
         listed: &BTreeMap<String, DirectoryAccess>,
@@ -184,7 +184,7 @@ impl RouteTable {
     }
 
     /// Returns all routes, sorted by name.
-    pub fn entries(&self) -> &[Arc<RouteEntry>] {
+    pub(crate) fn entries(&self) -> &[Arc<RouteEntry>] {
         &self.entries
     }
 
@@ -194,13 +194,13 @@ impl RouteTable {
     }
 
     /// Returns the route of a local queue path, ignoring case.
-    pub fn by_path(&self, path: &QueuePath) -> Option<&Arc<RouteEntry>> {
+    pub(crate) fn by_path(&self, path: &QueuePath) -> Option<&Arc<RouteEntry>> {
         self.entries.get(*self.by_path.get(&self.stored_path(&path.to_string()))?)
     }
 
     /// Returns the route of `PRIVATE=own\id`. Configured and store-assigned numbers take precedence over those from a
     /// directory.
-    pub fn by_private_id(&self, id: u32) -> Option<&Arc<RouteEntry>> {
+    pub(crate) fn by_private_id(&self, id: u32) -> Option<&Arc<RouteEntry>> {
         self.by_number("", id)
     }
 
@@ -240,7 +240,7 @@ impl RouteTable {
     }
 
     /// Returns the route of `PUBLIC=guid`. Configured and derived GUIDs take precedence over those from a directory.
-    pub fn by_guid(&self, guid: Guid) -> Option<&Arc<RouteEntry>> {
+    pub(crate) fn by_guid(&self, guid: Guid) -> Option<&Arc<RouteEntry>> {
         let given = self.by_guid.get(&guid).and_then(|index| self.entries.get(*index));
         given.or_else(|| self.of_path(&self.records.queue_of_guid(guid)?))
     }
@@ -281,14 +281,9 @@ impl RouteTable {
 
     /// Returns the queue that the directory lists as `PUBLIC=guid` although its route has another GUID. Uses cached
     /// answers only.
-    pub fn registered_as(&self, guid: Guid) -> Option<&PathName> {
+    pub(crate) fn registered_as(&self, guid: Guid) -> Option<&PathName> {
         let objects = self.entries.iter().filter_map(|entry| entry.object.as_ref());
         objects.filter(|object| object.other_guid() == Some(guid)).map(|object| &object.path).next()
-    }
-
-    /// Returns the most similar queue name, if one is close enough to suggest.
-    pub fn nearest(&self, path: &QueuePath) -> Option<String> {
-        self.nearest_to(&path.to_string().to_lowercase())
     }
 
     /// Like [`Self::nearest`], for a queue name in the store.

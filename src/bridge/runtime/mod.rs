@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::Connector;
-use msmq::net::{Clock, ListenError, LocalSession, Peer, SessionHandler, SessionLimits, StopSwitch};
+use msmq::net::{Clock, ListenError, SessionLimits, StopSwitch};
 use msmq::wire::Guid;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -43,7 +43,7 @@ pub struct BridgeParts {
     /// The broker connectors, by name.
     pub connectors: BTreeMap<String, Arc<dyn Connector>>,
     /// The connection limits.
-    pub places: SessionLimits,
+    pub session_limits: SessionLimits,
     /// The private keys that decrypt message bodies.
     pub keyring: Keyring,
     /// The certificate and key for signing; required if any route signs.
@@ -84,10 +84,9 @@ pub struct Bridge {
     hang_up: StopSwitch,
     net: JoinSet<()>,
     operations: RouteSupervisor,
-    refit: Reloader,
+    reloader: Reloader,
     /// Reports route tasks that ended unexpectedly.
     losses: mpsc::UnboundedReceiver<&'static str>,
-    reception: Arc<dyn SessionHandler>,
     outbound: OutboundTasks,
     rollback: RollbackGuard,
     /// Background tasks, such as log summaries and order acknowledgments.
@@ -139,19 +138,13 @@ impl Bridge {
     }
 
     /// Returns a handle for reloading routes and connectors.
-    pub fn refit(&self) -> Reloader {
-        self.refit.clone()
+    pub fn reloader(&self) -> Reloader {
+        self.reloader.clone()
     }
 
     /// Returns a handle for status and queue administration.
     pub fn view(&self) -> Arc<BridgeView> {
         Arc::clone(&self.view)
-    }
-
-    /// Opens a session without a connection. Its messages are admitted, stored and forwarded as if `peer` had sent
-    /// them over TCP.
-    pub fn local_session(&self, peer: Peer) -> LocalSession {
-        LocalSession::new(Arc::clone(&self.reception), peer)
     }
 
     /// Waits for a task of the bridge to end unexpectedly, which indicates a bug, and returns its name. The caller

@@ -76,14 +76,24 @@ const ACK_TIMEOUT: Duration = Duration::from_secs(20);
 impl Bridge {
     /// Opens the ports and starts the routes.
     pub async fn start(parts: BridgeParts) -> Result<Self, StartError> {
-        let BridgeParts { config, guid, store, connectors, places, keyring, credentials, directory, clock, chance } =
-            parts;
+        let BridgeParts {
+            config,
+            guid,
+            store,
+            connectors,
+            session_limits,
+            keyring,
+            credentials,
+            directory,
+            clock,
+            chance,
+        } = parts;
         check_connectors(&config, &connectors)?;
         let decryptor = BodyDecryptor::from_config(&config, keyring, clock);
         let services = Arc::new(services(store, &config, clock, chance, &decryptor)?);
         let routing = RoutingLayer::build(&services, &config, guid, directory.clone(), decryptor, credentials).await?;
         let (manager, switches) = (&config.queue_manager, StopSignals::new());
-        let (ports, sessions, mut background) = (Ports::open(manager)?, Sessions::new(places), JoinSet::new());
+        let (ports, sessions, mut background) = (Ports::open(manager)?, Sessions::new(session_limits), JoinSet::new());
         let (queues, opened) = QueueLayer::open(&services, &config, guid, &routing, &switches, &mut background).await?;
         let (stop, drain) = (&switches.close.1, &switches.drain.1);
 
@@ -108,7 +118,8 @@ impl Bridge {
         let outbound = OutboundTasks { senders, connections, ack_receiver, timeout: manager.shutdown_timeout };
 
         let RoutingLayer { route_services, routes, own_queues, admission, locator, .. } = routing;
-        let keys = KeySlots { decryptor: route_services.opener.clone(), protector: route_services.sealer.clone() };
+        let keys =
+            KeySlots { decryptor: route_services.decryptor.clone(), protector: route_services.protector.clone() };
         let (active_routes, reconnects) = (Reloadable::<ActiveRoutes>::default(), Reconnects::default());
         let consumers = queues.consumers(&services, &outbound, &keys, own_queues, manager);
         let internal = queues.admin(&config, &consumers.parts, checker.clone(), active_routes.clone(), stop);
@@ -153,7 +164,7 @@ impl Bridge {
         let (settings, name, shared) = (link_settings(manager, guid), manager.name.clone(), operations.clone());
         let listener = ListenerContext { clock, settings, reception: Arc::clone(&reception), sessions };
         let net = ports.serve(listener, active_routes, stop);
-        let refit =
+        let reloader =
             Reloader::new(reload::Inner { name, route_services, locator, operations: shared, routes, admission });
         // Otherwise the alerts would take a bridge that has just started for a silent one.
         view.log_heartbeat(0);
@@ -165,9 +176,8 @@ impl Bridge {
             hang_up: switches.hang_up.0,
             net,
             operations,
-            refit,
+            reloader,
             losses,
-            reception,
             outbound,
             rollback,
             background,
@@ -474,7 +484,7 @@ fn pool(
             connect: manager.connect_timeout,
         },
         // Peers choose where acknowledgments go, so cap outbound sessions to leave capacity for inbound ones.
-        most: (sessions.places().open / 8).max(32),
+        most: (sessions.limits().open / 8).max(32),
         ping_port: manager.ping_first.then_some(Ping::PORT),
         stop: hanging_up.clone(),
     })

@@ -43,7 +43,7 @@ fn parts(folder: &Path, from: &str) -> BridgeParts {
         guid: Guid::from_random([1; 16]),
         store: Store::open(&folder.join("store.redb"), options).unwrap(),
         connectors: BTreeMap::from([("memory".to_owned(), connector)]),
-        places: SessionLimits::new(10),
+        session_limits: SessionLimits::new(10),
         keyring: Keyring::default(),
         credentials: None,
         directory: None,
@@ -65,7 +65,7 @@ async fn a_reload_without_options_refuses_a_route_that_now_pulls() {
     let bridge = Bridge::start(parts(folder.path(), LISTENING)).await.unwrap();
     let config = config(folder.path(), PULLING);
     let input = ReloadInput { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
-    let problems = bridge.refit().plan(input).await.err().unwrap();
+    let problems = bridge.reloader().plan(input).await.err().unwrap();
     let [problem] = &problems[..] else { panic!("{problems:?}") };
     assert!(problem.file.ends_with("orders.toml"), "{problem}");
     assert_eq!(problem.key.as_deref(), Some("from.machine"));

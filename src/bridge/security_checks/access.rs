@@ -10,11 +10,11 @@ use crate::bridge::routes::rejection::{AccessListSource, Rejection};
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::config::{Authenticate, Privacy};
 use crate::directory::{
-    AccountState, Answer, CertificateDigest, Directory, Machine, PrivacyLevel, Queue, Unavailable, User, UserDetail,
-    UserQuery,
+    AccountState, Answer, CacheMode, CertificateDigest, Directory, Machine, PrivacyLevel, Queue, Unavailable, User,
+    UserDetail, UserQuery,
 };
 use crate::security::{
-    AccessDenied, AccessList, Certificate, ClaimedSender, DirectoryAnswer, Groups, Permit, SignatureClaim, WrongOwner,
+    AccessDenied, AccessList, Certificate, ClaimedSender, DirectoryAnswer, Groups, Permit, SignatureClaim,
 };
 
 impl SecurityChecker {
@@ -103,12 +103,9 @@ impl SecurityChecker {
             && matches!(route.handling, BodyHandling::Transparent);
         let claimed =
             ClaimedSender::of(message, certificate.filter(|_| !is_left_to_consumer), |_| signer.certificates());
-        let claimed = claimed.map_err(|wrong| match wrong {
-            WrongOwner::DirectoryUnavailable => NotAdmitted::Later(wrong.to_string()),
-            wrong => {
-                let certificate = certificate.map_or_default(described);
-                Rejection::WrongOwner { wrong, certificate, has_directory: self.directory.is_some() }.into()
-            }
+        let claimed = claimed.map_err(|wrong| -> NotAdmitted {
+            let certificate = certificate.map_or_default(described);
+            Rejection::WrongOwner { wrong, certificate, has_directory: self.directory.is_some() }.into()
         })?;
         if let (Some(certificate), Some(trust)) = (certificate, &route.trust) {
             let judged = self.occasion.in_time(self.clock.unix_now(), |time| trust.judge(certificate, &claimed, time));
@@ -128,7 +125,7 @@ impl SecurityChecker {
         if let (SenderId::Sid(sid), Some(directory)) = (sender, &self.directory)
             && !list.is_decided(sid, None, Groups::default())
             && let query = UserQuery::by_sid(sid, UserDetail::Access(list.clone()))
-            && let Some(user) = directory.user_for(&query, cache_mode == CacheMode::Fresh).await?
+            && let Some(user) = directory.user(&query, cache_mode).await?
         {
             let groups = Groups { names: &directory.names_of_groups(&user), sids: &user.group_sids };
             return Ok(list.permit_user(sender, Some(&user.name), groups));
@@ -138,7 +135,7 @@ impl SecurityChecker {
 
     async fn account_state(&self, sender: &SenderId, cache_mode: CacheMode) -> Answer<AccountState> {
         let Some(directory) = &self.directory else { return Ok(None) };
-        directory.account_state(sender, cache_mode == CacheMode::Fresh).await
+        directory.account_state(sender, cache_mode).await
     }
 
     /// Returns what the queue demands now. The route learns that from its queue object, too.
@@ -155,22 +152,20 @@ impl SecurityChecker {
         let Some(directory) = self.directory.as_ref().filter(|_| !self.occasion.has_passed_lists()) else {
             return Ok(None);
         };
-        route.ask(directory.as_ref(), cache_mode == CacheMode::Fresh, self.clock).await
+        route.ask(directory.as_ref(), cache_mode, self.clock).await
     }
 
     async fn signer(&self, sender: &SenderId, cache_mode: CacheMode) -> Result<SignerEntry<'static>, Unavailable> {
         let Some(directory) = &self.directory else { return Ok(SignerEntry::Unknown) };
-        let anew = cache_mode == CacheMode::Fresh;
         let found = match sender {
             SenderId::None => None,
             SenderId::Sid(sid) => directory
-                .user_for(&UserQuery::by_sid(sid, UserDetail::Certificates), anew)
+                .user(&UserQuery::by_sid(sid, UserDetail::Certificates), cache_mode)
                 .await?
                 .map(SignerEntry::User),
-            SenderId::QueueManager(guid) if anew => {
-                directory.machine_by_guid_anew(*guid).await?.map(SignerEntry::Machine)
+            SenderId::QueueManager(guid) => {
+                directory.machine_by_guid(*guid, cache_mode).await?.map(SignerEntry::Machine)
             }
-            SenderId::QueueManager(guid) => directory.machine_by_guid(*guid).await?.map(SignerEntry::Machine),
         };
         Ok(found.unwrap_or(SignerEntry::Unknown))
     }
@@ -184,15 +179,6 @@ impl Unanswered {
     fn note<T>(&mut self, answer: Result<T, Unavailable>) -> Option<T> {
         answer.map_err(|error| self.0.get_or_insert(error)).ok()
     }
-}
-
-/// Whether cached directory entries may be used.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CacheMode {
-    /// Use cached entries.
-    Cached,
-    /// Query the directory again, as far as its rate limit allows.
-    Fresh,
 }
 
 /// A queue's security requirements: the stricter of the route's and the directory's settings.

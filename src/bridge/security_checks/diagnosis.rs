@@ -31,7 +31,7 @@ impl RefusalDiagnosis {
             (Some(RefusalAdvice { cause, remedy }), _) => format!("{cause}; {remedy}"),
         };
         let cause = RefusalCause {
-            outcome: rejection.terms().reason,
+            outcome: rejection.code().reason,
             advice: brief(rejection, advice, route),
             setting: route.and_then(|route| setting(rejection, route)),
             dependency: dependency(rejection, message, route),

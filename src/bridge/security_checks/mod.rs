@@ -175,7 +175,7 @@ impl SecurityChecker {
         if let Err(NotAdmitted::Refused(rejection)) = &outcome {
             match rejection {
                 Rejection::BadSignature(_) | Rejection::WrongOwner { .. } | Rejection::Untrusted { .. } => {
-                    self.counters.signatures.count(rejection.terms().reason);
+                    self.counters.signatures.count(rejection.code().reason);
                 }
                 Rejection::Unopened(_) => self.counters.bodies.count(UNOPENED),
                 _ => {}
@@ -195,7 +195,7 @@ impl SecurityChecker {
         match (ClearBody::of(message), &route.handling) {
             (Some(body), _) => self.check_unencrypted(message, route, body).await,
             (None, BodyHandling::Transparent) => self.check_transparent(message, route).await,
-            (None, BodyHandling::NonTransparent { opener: decryptor, ciphers, .. }) => {
+            (None, BodyHandling::NonTransparent { decryptor, ciphers, .. }) => {
                 self.check_non_transparent(message, route, decryptor, ciphers, requester, session).await
             }
         }

@@ -5,16 +5,16 @@ use std::sync::{Arc, PoisonError, RwLock};
 /// A shared value that is replaced atomically. A reader gets a consistent snapshot and may keep it. Cheap to clone; all
 /// clones see a replacement.
 #[derive(Debug, Default)]
-pub struct Reloadable<T>(Arc<RwLock<Arc<T>>>);
+pub(crate) struct Reloadable<T>(Arc<RwLock<Arc<T>>>);
 
 impl<T> Reloadable<T> {
     /// Creates the cell with its initial value.
-    pub fn new(first: T) -> Self {
+    pub(crate) fn new(first: T) -> Self {
         Self(Arc::new(RwLock::new(Arc::new(first))))
     }
 
     /// Returns a snapshot of the current value.
-    pub fn now(&self) -> Arc<T> {
+    pub(crate) fn now(&self) -> Arc<T> {
         // Poisoning is harmless, because each change is a single step.
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }

@@ -7,7 +7,7 @@ use connector_api::Fault;
 
 /// The operating state of a route.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum RouteState {
+pub(crate) enum RouteState {
     /// The route's connector is not connected.
     #[default]
     Waiting,
@@ -26,7 +26,7 @@ pub enum RouteState {
 
 impl RouteState {
     /// Returns the state name that `status` shows.
-    pub const fn word(&self) -> &'static str {
+    pub(crate) const fn word(&self) -> &'static str {
         match self {
             Self::Waiting => "waiting",
             Self::Forwarding => "forwarding",
@@ -36,7 +36,7 @@ impl RouteState {
     }
 
     /// Returns the cause if the route is failing.
-    pub fn reason(&self) -> Option<&str> {
+    pub(crate) fn reason(&self) -> Option<&str> {
         match self {
             Self::Failing { reason, .. } => Some(reason),
             _ => None,
@@ -46,14 +46,14 @@ impl RouteState {
 
 /// The states of all routes, for `status` and `/readyz`. Changes are logged here, once each.
 #[derive(Clone, Debug, Default)]
-pub struct RouteStates(Arc<Mutex<BTreeMap<String, Entry>>>);
+pub(crate) struct RouteStates(Arc<Mutex<BTreeMap<String, Entry>>>);
 
 /// A state, with the fault of a failing route.
 type Entry = (RouteState, Option<Fault>);
 
 impl RouteStates {
     /// Returns the state of a route. The reason of a failing one may quote a message.
-    pub fn of(&self, route: &str) -> RouteState {
+    pub(crate) fn of(&self, route: &str) -> RouteState {
         self.with_fault(route).0
     }
 
@@ -68,19 +68,19 @@ impl RouteStates {
 
     /// Records that a route fails, and logs it unless only `since` has changed.
     pub(crate) fn fail(&self, route: &str, fault: Fault, since: u64) {
-        let mut board = self.locked();
-        if board.get(route).is_some_and(|(_, known)| known.as_ref() == Some(&fault)) {
+        let mut states = self.locked();
+        if states.get(route).is_some_and(|(_, known)| known.as_ref() == Some(&fault)) {
             return;
         }
         let reason = fault.reveal().reason.clone();
         tracing::warn!(event = "route_failing", route = %route, reason = %reason, "cannot forward: {}", fault.reveal());
-        board.insert(route.to_owned(), (RouteState::Failing { reason, since }, Some(fault)));
+        states.insert(route.to_owned(), (RouteState::Failing { reason, since }, Some(fault)));
     }
 
     /// Records any other state, and logs it if it has changed.
     pub(crate) fn set(&self, route: &str, state: RouteState) {
-        let mut board = self.locked();
-        if board.get(route).is_some_and(|(before, _)| *before == state) {
+        let mut states = self.locked();
+        if states.get(route).is_some_and(|(before, _)| *before == state) {
             return;
         }
         match &state {
@@ -93,7 +93,7 @@ impl RouteStates {
             RouteState::Stopped => tracing::info!(event = "route_stopped", route = %route, "the route has stopped"),
             RouteState::Failing { .. } => {}
         }
-        board.insert(route.to_owned(), (state, None));
+        states.insert(route.to_owned(), (state, None));
     }
 
     fn locked(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {

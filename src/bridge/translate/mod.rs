@@ -8,7 +8,7 @@ mod carried;
 mod conversion;
 mod deadline;
 mod decrypted;
-pub mod frameworks;
+pub(crate) mod frameworks;
 mod ids;
 mod journal_copy;
 mod pulled;
@@ -30,9 +30,10 @@ pub(super) use self::signed_headers::{Invalidation, why_invalidated};
 pub(super) use self::to_amqp::{
     DestinationText, QueueTime, example_to_amqp, forwarded, routing_key_of, sender_id, time_left,
 };
-pub use self::to_amqp::{ForwardedBody, ProcessedBody, Untranslatable, to_amqp};
+pub(crate) use self::to_amqp::{ForwardedBody, ProcessedBody, Untranslatable};
 pub(super) use self::to_msmq::security_header::check_mode;
-pub use self::to_msmq::{ReplyQueueLookup, Translated, TranslationContext, Unsendable, encode, to_msmq};
+#[cfg(test)]
+pub(super) use self::to_msmq::with_endpoints;
+pub(crate) use self::to_msmq::{ReplyQueueLookup, Translated, TranslationContext, Unsendable, encode};
 pub(super) use self::to_msmq::{make_transactional, returned};
 pub(super) use self::windows_body::for_windows;
-pub use crate::bridge::encryption::reencryptor::Resealed;

@@ -29,7 +29,7 @@ pub(in crate::bridge) type DestinationText = DestinationCache<String>;
 
 /// A permanent error in translating a message to AMQP.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Untranslatable {
+pub(crate) enum Untranslatable {
     /// The routing key would be too long.
     #[error("its routing key would have {0} bytes; AMQP allows {SHORT_STRING}")]
     RoutingKey(usize),
@@ -64,7 +64,7 @@ pub enum Untranslatable {
 const JOSE: &str = "application/jose";
 
 /// The processed body and authentication result of a message, as input to its translation.
-pub struct ProcessedBody {
+pub(crate) struct ProcessedBody {
     /// The body as the route forwards it.
     pub contents: ForwardedBody,
     /// The authentication result from when the message arrived.
@@ -73,7 +73,7 @@ pub struct ProcessedBody {
 
 /// The form in which a route forwards a body.
 #[derive(Debug)]
-pub enum ForwardedBody {
+pub(crate) enum ForwardedBody {
     /// Unchanged, with its signature and encryption headers.
     AsItCame,
     /// The plaintext.
@@ -93,7 +93,7 @@ pub(in crate::bridge) struct QueueTime {
 
 /// Translates a message that arrives on `route` at `now` (Unix seconds) to AMQP. `redelivered` means that it may have
 /// been published before.
-pub fn to_amqp(
+pub(crate) fn to_amqp(
     message: &UserMessage,
     route: &RouteEntry,
     now: u64,

@@ -29,7 +29,7 @@ const EXTENSION: &str = "msmq-extension";
 
 /// The inputs to a translation to MSMQ other than the message and its route.
 #[derive(Clone, Copy, Debug)]
-pub struct TranslationContext<'a> {
+pub(crate) struct TranslationContext<'a> {
     /// The ID to use if the message has no MSMQ ID of its own.
     pub fresh: MessageId,
     /// Seconds since 1970 (UTC).
@@ -41,7 +41,7 @@ pub struct TranslationContext<'a> {
 }
 
 /// Maps a broker address to the local MSMQ queue that is forwarded to it.
-pub trait ReplyQueueLookup: std::fmt::Debug + Sync {
+pub(crate) trait ReplyQueueLookup: std::fmt::Debug + Sync {
     /// Returns the local queue that is forwarded to `address`, if any.
     fn queue(&self, address: &Address) -> Option<FormatName>;
 }
@@ -60,7 +60,7 @@ impl ReplyQueueLookup for QueuesOfConnector<'_> {
 
 /// A message translated to MSMQ, with its destination.
 #[derive(Clone, Debug)]
-pub struct Translated {
+pub(crate) struct Translated {
     /// The destination queue.
     pub destination: FormatName,
     /// The MSMQ message.
@@ -69,7 +69,7 @@ pub struct Translated {
 
 /// A permanent error in translating a message to MSMQ.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unsendable {
+pub(crate) enum Unsendable {
     /// The route sends to `{reply_to}`, but the message has no usable reply address.
     #[error(
         "the message has no destination: a format name is expected in reply-to or in the header \
@@ -103,32 +103,22 @@ pub enum Unsendable {
     Wire(String),
 }
 
-/// Translates a delivery from this route's broker queue to an MSMQ message.
-pub fn to_msmq(
-    incoming: &IncomingMessage,
-    route: &ReturnRoute,
-    world: &TranslationContext<'_>,
-) -> Result<Translated, Unsendable> {
-    security_header::check_mode(&incoming.headers, route.protection)?;
-    with_endpoints(incoming, route, world, None)
-}
-
-/// Like [`to_msmq`], with the route's options. The caller has run [`security_header::check_mode`].
+/// Translates a delivery from this route's broker queue to an MSMQ message. The caller has run [`security_header::check_mode`].
 pub(in crate::bridge) fn returned(
     incoming: &IncomingMessage,
     route: &ReturnEntry,
-    world: &TranslationContext<'_>,
+    context: &TranslationContext<'_>,
     own_queues: &OwnQueues,
 ) -> Result<Translated, Unsendable> {
     let table = route.config.to.translate_addresses.then(|| own_queues.endpoints());
     let endpoints = table.as_ref().map(|table| table.of(&route.config.from.connector));
     // A signature covers the label and the priority.
     let may_override = route.config.protection != Protection::Transparent || !is_signed(incoming);
-    let mut translated = match with_endpoints(incoming, &route.config, world, endpoints) {
+    let mut translated = match with_endpoints(incoming, &route.config, context, endpoints) {
         Err(Unsendable::Label(_)) if may_override && route.config.to.label.as_deref().is_some() => {
             let mut incoming = incoming.clone();
             incoming.headers.set("msmq-label", Value::Null);
-            with_endpoints(&incoming, &route.config, world, endpoints)?
+            with_endpoints(&incoming, &route.config, context, endpoints)?
         }
         translated => translated?,
     };
@@ -151,10 +141,10 @@ pub(in crate::bridge) fn returned(
 }
 
 /// Like [`to_msmq`]. With `endpoints`, the addresses of a framework are translated.
-fn with_endpoints(
+pub(in crate::bridge) fn with_endpoints(
     incoming: &IncomingMessage,
     route: &ReturnRoute,
-    world: &TranslationContext<'_>,
+    context: &TranslationContext<'_>,
     endpoints: Option<&Endpoints>,
 ) -> Result<Translated, Unsendable> {
     let signed = match route.protection {
@@ -162,9 +152,9 @@ fn with_endpoints(
             .map_err(|Malformed| Unsendable::Header { name: SignedHeaders::HEADER, what: "not a packet" })?,
         Protection::Own { .. } => None,
     };
-    let Some(signed) = signed else { return translate(incoming, route, world, endpoints, None) };
+    let Some(signed) = signed else { return translate(incoming, route, context, endpoints, None) };
     let route = without_signed_overrides(&signed, &incoming.headers, route);
-    let mut translated = translate(incoming, &route, world, endpoints, Some(&signed))?;
+    let mut translated = translate(incoming, &route, context, endpoints, Some(&signed))?;
     signed.restore(&incoming.headers, &translated.destination, &mut translated.message);
     Ok(translated)
 }
@@ -191,7 +181,7 @@ fn without_signed_overrides(signed: &SignedHeaders, headers: &Headers, route: &R
 fn translate(
     incoming: &IncomingMessage,
     route: &ReturnRoute,
-    world: &TranslationContext<'_>,
+    context: &TranslationContext<'_>,
     endpoints: Option<&Endpoints>,
     signed: Option<&SignedHeaders>,
 ) -> Result<Translated, Unsendable> {
@@ -203,9 +193,9 @@ fn translate(
     // A transactional message always gets an ID of the bridge: sequences belong to the sending queue manager, and
     // acknowledgments are matched by an ordinal that must be unique.
     let own = message_id(incoming).filter(|_| !is_transactional);
-    let id = own.unwrap_or(world.fresh);
+    let id = own.unwrap_or(context.fresh);
     // Seconds fit until 2106.
-    let mut message = UserMessage::new(id, u32::try_from(world.now).unwrap_or(u32::MAX), machine, field);
+    let mut message = UserMessage::new(id, u32::try_from(context.now).unwrap_or(u32::MAX), machine, field);
     let as_signed = signed.and_then(|_| u8::try_from(integer(headers, PRIORITY).ok()??).ok());
     let priority = as_signed.or(incoming.priority).map_or(BaseHeader::DEFAULT_PRIORITY, |priority| priority.min(7));
     message.base.flags = priority.into();
@@ -222,14 +212,14 @@ fn translate(
     // A reply address equal to the destination usually just selects the destination, but in a signed message it may be
     // intended.
     let may_be_destination = signed.is_some() && route.to.queue != Destination::ReplyTo;
-    let response = response_queue(incoming, world.leads_to);
+    let response = response_queue(incoming, context.leads_to);
     let is_reply = response.as_ref().is_some_and(|queue| is_same_name(queue, &destination));
     if let Some(queue) = response.filter(|_| may_be_destination || !is_reply) {
         message.user.response = QueueField::naming(&queue, machine).unwrap_or_default();
     }
     let properties = &mut message.properties;
     if route.to.acknowledgments.any() {
-        message.user.admin = QueueField::naming(world.acks, machine).unwrap_or_default();
+        message.user.admin = QueueField::naming(context.acks, machine).unwrap_or_default();
         properties.ack_request = ack_request(route.to.acknowledgments);
     } else if let Some(queue) = admin_queue(incoming, route) {
         message.user.admin = QueueField::naming(&queue, machine).unwrap_or_default();
@@ -262,7 +252,7 @@ fn translate(
         }
     }
     if let Some(framework) = route.to.pack {
-        let (is_signed, fresh) = (signed.is_some(), world.fresh);
+        let (is_signed, fresh) = (signed.is_some(), context.fresh);
         Packer { incoming, framework, route: &route.name, endpoints, is_signed, fresh }.pack(&mut message);
     }
     Ok(Translated { destination, message })
@@ -289,7 +279,7 @@ pub(in crate::bridge) fn make_transactional(message: &mut UserMessage, route: &R
 }
 
 /// Encodes a translated message as a packet.
-pub fn encode(message: &UserMessage) -> Result<Bytes, Unsendable> {
+pub(crate) fn encode(message: &UserMessage) -> Result<Bytes, Unsendable> {
     let size = message.properties.body.len() + message.properties.extension.len();
     if size > MAX_PACKET_SIZE as usize {
         return Err(Unsendable::TooLarge { size, limit: MAX_PACKET_SIZE });

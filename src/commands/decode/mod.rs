@@ -1,11 +1,11 @@
 //! `mqbridge decode`: prints the MSMQ packets of a file in readable form.
 
-pub mod capture;
+pub(crate) mod capture;
 mod dump;
-pub mod inspection;
+pub(crate) mod inspection;
 mod json;
 mod names;
-pub mod packets;
+pub(crate) mod packets;
 mod pulled;
 mod report;
 mod text;
@@ -57,9 +57,9 @@ const LARGEST: u64 = 256 << 20;
 const BEGINNING: usize = 4;
 
 /// Runs `mqbridge decode`.
-pub fn run(args: &DecodeArgs, context: &mut CommandContext<'_>) -> Exit {
-    let looked = looking(args).map_err(|error| error.to_string()).and_then(|looking| Ok((looking, open(&args.file)?)));
-    let (looking, mut input) = match looked {
+pub(crate) fn run(args: &DecodeArgs, context: &mut CommandContext<'_>) -> Exit {
+    let looked = options(args).map_err(|error| error.to_string()).and_then(|options| Ok((options, open(&args.file)?)));
+    let (options, mut input) = match looked {
         Ok(looked) => looked,
         Err(why) => return report_failure(context, &why),
     };
@@ -70,7 +70,7 @@ pub fn run(args: &DecodeArgs, context: &mut CommandContext<'_>) -> Exit {
     }
     let report = args.report.then(SpecReport::default);
     let mut printer =
-        Printer { out: context.out, looking: &looking, report, is_json: args.json, printed: 0, is_whole: true };
+        Printer { out: context.out, options: &options, report, is_json: args.json, printed: 0, is_whole: true };
     if is_capture(&beginning) {
         let ports = Ports { session: args.port };
         let mut show = |sighting: CapturedPacket| {
@@ -89,7 +89,7 @@ pub fn run(args: &DecodeArgs, context: &mut CommandContext<'_>) -> Exit {
         }
         Ok(_) => {}
     }
-    match bytes_in(&file).map(|bytes| pulled::pieces(&bytes, &looking)) {
+    match bytes_in(&file).map(|bytes| pulled::pieces(&bytes, &options)) {
         Ok(pieces) if args.report && pieces.iter().any(|piece| matches!(piece, Piece::Pulled(_))) => {
             let why = "has a packet from a queue, and --report is about sessions; decode it without --report";
             report_failure(context, &format!("{} {why}", args.file.display()))
@@ -155,7 +155,7 @@ fn after_capture(
 /// Prints pieces one at a time, because a capture may not fit in memory.
 struct Printer<'a> {
     out: &'a mut dyn Write,
-    looking: &'a DecodeOptions,
+    options: &'a DecodeOptions,
     /// With `--report`, collects the pieces and is printed at the end instead of them.
     report: Option<SpecReport>,
     is_json: bool,
@@ -168,8 +168,8 @@ impl Printer<'_> {
     fn take(&mut self, piece: &DecodedRange, from: Option<IpAddr>, origin: Value) {
         self.is_whole &= piece.is_whole();
         match &mut self.report {
-            Some(report) => report.add(piece, from, self.looking),
-            None => self.print(&merged(origin, piece.shown(self.looking))),
+            Some(report) => report.add(piece, from, self.options),
+            None => self.print(&merged(origin, piece.shown(self.options))),
         }
     }
 
@@ -189,7 +189,7 @@ impl Printer<'_> {
     /// Finishes the output. Returns whether every piece was a complete, valid packet.
     fn end(self) -> bool {
         if let Some(report) = self.report {
-            report.said().print(self.is_json, self.out);
+            report.output().print(self.is_json, self.out);
         } else if self.is_json {
             let _ = self.out.write_all(if self.printed == 0 { b"[]\n" } else { b"\n]\n" });
         }
@@ -208,7 +208,7 @@ fn merged(mut before: Value, behind: Value) -> Value {
     before
 }
 
-fn looking(args: &DecodeArgs) -> Result<DecodeOptions, files::InputFileError> {
+fn options(args: &DecodeArgs) -> Result<DecodeOptions, files::InputFileError> {
     let key = args.key.as_deref().map(files::private_key).transpose()?;
     Ok(DecodeOptions { bodies: args.body, keys: key.as_ref().map(Keyring::new) })
 }

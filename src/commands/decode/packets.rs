@@ -1,6 +1,6 @@
 //! Finds the MSMQ packets in a file and formats them for `mqbridge decode`.
 //!
-//! [`decode_file`] accepts a raw TCP payload or its hex text, and returns packets that can be shown as JSON or indented
+//! The file has a raw TCP payload or its hex text, and its packets can be shown as JSON or indented
 //! text. [`super::capture`] does the same for capture files. Field names are those of the published test vectors.
 
 use bytes::{Bytes, BytesMut};
@@ -57,31 +57,15 @@ pub enum DecodeInputError {
     },
 }
 
-/// Finds the packets in raw bytes, in hex text (white space is ignored and `#` begins a comment), or in a dump from
-/// xxd, hexdump or Wireshark. Ping datagrams are recognised too.
-///
-/// Decoding stops at a packet whose length can't be determined; the last piece reports it.
-///
-/// # Errors
-/// The file is empty, or its hex text is not a whole number of bytes.
-pub fn decode_file(file: &[u8]) -> Result<Vec<DecodedRange>, DecodeInputError> {
-    let bytes = bytes_in(file)?;
-    let (mut buffer, mut pieces) = (BytesMut::from(&bytes[..]), Vec::new());
-    while !buffer.is_empty() {
-        let offset = bytes.len() - buffer.len();
-        pieces.push(cut_one(&mut buffer, offset));
-    }
-    Ok(pieces)
-}
-
-/// Returns the bytes of a file, or those that its hex text stands for.
-pub(super) fn bytes_in(file: &[u8]) -> Result<Bytes, DecodeInputError> {
+/// Returns the bytes of a file, or those that its text stands for: hex digits (white space is ignored and `#` begins a
+/// comment), or a dump from xxd, hexdump or Wireshark.
+pub fn bytes_in(file: &[u8]) -> Result<Bytes, DecodeInputError> {
     let bytes = dump::hex_text(file)?.map_or_else(|| Bytes::copy_from_slice(file), Bytes::from);
     if bytes.is_empty() { Err(DecodeInputError::Empty) } else { Ok(bytes) }
 }
 
 /// Takes the next piece from `buffer`, which begins at `offset` of the input.
-pub(super) fn cut_one(buffer: &mut BytesMut, offset: usize) -> DecodedRange {
+pub fn cut_one(buffer: &mut BytesMut, offset: usize) -> DecodedRange {
     let left = buffer.len();
     let (length, content) = match FrameSplitter::new(MAX_PACKET_SIZE).cut(buffer) {
         Ok(Some(frame)) => {
@@ -137,18 +121,13 @@ impl DecodedRange {
         matches!(self.content, Content::Packet(..) | Content::Ping(_))
     }
 
-    /// Formats the piece as indented text.
-    pub fn to_text(&self) -> String {
-        text::render(&self.to_json())
-    }
-
     /// Returns the piece as JSON, with its signature check and, if requested, its body.
-    pub fn shown(&self, looking: &DecodeOptions) -> Value {
+    pub fn shown(&self, options: &DecodeOptions) -> Value {
         let mut shown = self.to_json();
         if let Content::Packet(packet, _) = &self.content
             && let Packet::User(message) = packet.as_ref()
         {
-            looking.look_into(message, &mut shown);
+            options.look_into(message, &mut shown);
         }
         shown
     }
@@ -175,6 +154,7 @@ pub fn ping_to_json(ping: &Ping) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::harness::oracles::captures::decode_file;
 
     const PING: &str = "01 7d 48 55 f3 02 67 32  98 0b 11 a9 8a 37 cb 46 b7 b6 af 62 2c c5 e7 1a";
 
@@ -221,7 +201,8 @@ mod tests {
         assert_eq!(pieces.iter().map(|piece| piece.offset).collect::<Vec<_>>(), [0, 32, 64, 96]);
         assert_eq!(pieces[1].to_json()["error"]["field"], "InternalHeader.Flags.PT");
         assert_eq!(pieces[3].to_json()["error"]["field"], "BaseHeader.VersionNumber");
-        assert!(pieces[3].to_text().starts_with("malformed packet at byte 96"), "{}", pieces[3].to_text());
+        let text = in_words(&pieces[3].to_json());
+        assert!(text.starts_with("malformed packet at byte 96"), "{text}");
     }
 
     #[test]

@@ -23,10 +23,10 @@ impl Piece {
 }
 
 /// Splits a file into packets of either kind. A refusal exchange may receive both.
-pub(super) fn pieces(bytes: &Bytes, looking: &DecodeOptions) -> Vec<Piece> {
+pub(super) fn pieces(bytes: &Bytes, options: &DecodeOptions) -> Vec<Piece> {
     let place = |offset: usize, length: usize| json!({ "offset": offset, "length": length });
     if is_queued_packet(bytes) {
-        return vec![Piece::Pulled(merged(place(0, bytes.len()), described(bytes, json!({}), looking)))];
+        return vec![Piece::Pulled(merged(place(0, bytes.len()), described(bytes, json!({}), options)))];
     }
     let (mut rest, mut pieces) = (BytesMut::from(&bytes[..]), Vec::new());
     while !rest.is_empty() {
@@ -34,7 +34,7 @@ pub(super) fn pieces(bytes: &Bytes, looking: &DecodeOptions) -> Vec<Piece> {
         pieces.push(if PulledPacket::is_frame(&rest) {
             let announced = PulledPacket::frame_length(&rest).ok().and_then(|length| usize::try_from(length).ok());
             let frame = rest.split_to(announced.map_or(rest.len(), |length| length.min(rest.len()))).freeze();
-            Piece::Pulled(merged(place(offset, frame.len()), described_frame(&frame, looking)))
+            Piece::Pulled(merged(place(offset, frame.len()), described_frame(&frame, options)))
         } else {
             Piece::Session(cut_one(&mut rest, offset))
         });
@@ -55,7 +55,7 @@ fn is_queued_packet(bytes: &Bytes) -> bool {
     }
 }
 
-fn described_frame(frame: &Bytes, looking: &DecodeOptions) -> Value {
+fn described_frame(frame: &Bytes, options: &DecodeOptions) -> Value {
     match PulledPacket::from_frame(frame) {
         Ok(PulledPacket { origin, lookup_id, arrived, packet }) => {
             let queue = json!({
@@ -65,14 +65,14 @@ fn described_frame(frame: &Bytes, looking: &DecodeOptions) -> Value {
                 "arrived": arrived,
                 "packet_offset": frame.len() - packet.len(),
             });
-            described(&packet, queue, looking)
+            described(&packet, queue, options)
         }
         Err(why) => json!({ "error": { "kind": "malformed", "why": why.to_string() } }),
     }
 }
 
 /// Describes a packet. The object `queue` gets what Windows noted in it.
-fn described(packet: &Bytes, queue: Value, looking: &DecodeOptions) -> Value {
+fn described(packet: &Bytes, queue: Value, options: &DecodeOptions) -> Value {
     const PACKET_SIZE_AT: usize = 8;
     const TIME_TO_REACH_QUEUE_AT: usize = 12;
     let queued = match QueuedPacket::decode(packet) {
@@ -90,7 +90,7 @@ fn described(packet: &Bytes, queue: Value, looking: &DecodeOptions) -> Value {
     let first = json!({ "kind": null, "queue": merged(queue, noted) });
     // The layout would be that of the message in a session.
     let mut shown = merged(merged(first, json::user_message(&queued.message, &base)), json!({ "layout": null }));
-    looking.look_into(&queued.message, &mut shown);
+    options.look_into(&queued.message, &mut shown);
     shown
 }
 

@@ -42,7 +42,7 @@ struct DomainView {
 }
 
 /// Formats the output of `directory show` for Active Directory.
-pub fn show_domain(found: &DomainEntries) -> CommandOutput {
+pub(crate) fn show_domain(found: &DomainEntries) -> CommandOutput {
     let DomainEntries { base_dn, survey, machine, queues, names } = found;
     let shown = DomainView {
         server: survey.server.to_string(),
@@ -67,7 +67,7 @@ pub fn show_domain(found: &DomainEntries) -> CommandOutput {
 
 /// The data that `directory show` reads from Active Directory.
 #[derive(Clone, Debug)]
-pub struct DomainEntries {
+pub(crate) struct DomainEntries {
     /// The search base.
     pub base_dn: String,
     /// Object counts.
@@ -81,7 +81,7 @@ pub struct DomainEntries {
 }
 
 /// Formats the object counts as one line.
-pub fn survey_line(base_dn: &str, survey: &DirectoryCounts) -> String {
+pub(crate) fn survey_line(base_dn: &str, survey: &DirectoryCounts) -> String {
     let DirectoryCounts { server, users, machines, queues, .. } = survey;
     let (users, machines) = (counted(*users, "user"), counted(*machines, "machine"));
     format!("{base_dn} at {server}: {users} with certificates, {machines}, {}\n", counted(*queues, "queue"))
@@ -290,7 +290,7 @@ fn directory_path(config: &Config, route: &Route) -> Option<PathName> {
 }
 
 /// Runs `directory show`: prints the object counts and this queue manager's entries.
-pub async fn run_show(config: &Config, ldap: &LdapConfig, json: bool, context: &mut CommandContext<'_>) -> Exit {
+pub(crate) async fn run_show(config: &Config, ldap: &LdapConfig, json: bool, context: &mut CommandContext<'_>) -> Exit {
     match find(config, ldap).await {
         Ok(found) => {
             show_domain(&found).print(json, context.out);

@@ -104,7 +104,7 @@ pub struct AddMachineArgs {
 }
 
 /// Runs a `directory` subcommand on the directory file.
-pub fn directory(command: &DirectoryFileCommand, context: &mut CommandContext<'_>) -> Exit {
+pub(crate) fn directory(command: &DirectoryFileCommand, context: &mut CommandContext<'_>) -> Exit {
     let (said, json) = match command {
         DirectoryFileCommand::Check(args) => {
             (read(&args.config.config, context).map(|(snapshot, path)| counts(&snapshot, &path)), args.json)
@@ -143,7 +143,7 @@ fn add_certificate(args: &AddCertArgs, context: &mut CommandContext<'_>) -> Resu
     let (path, user) = file_of(&args.config.config, context)?;
     let new_user = args.name.clone().map(|name| NewUser { name, groups: args.groups.clone() });
     let new = NewCertificate { owner: args.owner.clone(), file: args.certificate.clone(), new_user };
-    let added = file::add_certificate_for(user, &path, &new, context.environment);
+    let added = file::add_certificate(user, &path, &new, context.environment);
     let (owner, warnings) = added.map_err(|error| refuse(&error, &path, context))?;
     show(&warnings, context.err);
     let what = if args.name.is_some() { "user and certificate" } else { "certificate" };
@@ -170,7 +170,7 @@ fn add_machine(args: &AddMachineArgs, context: &mut CommandContext<'_>) -> Resul
     let (path, user) = file_of(&args.config.config, context)?;
     let AddMachineArgs { guid, name, addresses, key_files, certificates, .. } = args.clone();
     let new = NewMachine { guid, name, addresses, key_files, certificates };
-    let added = file::add_machine_for(user, &path, &new, context.environment);
+    let added = file::add_machine(user, &path, &new, context.environment);
     let warnings = added.map_err(|error| refuse(&error, &path, context))?;
     show(&warnings, context.err);
     let json = json!({ "file": path, "added": "machine", "name": new.name, "guid": guid.to_string() });

@@ -20,7 +20,7 @@ use self::public_key::PublicKeyArgs;
 use self::register::RegisterArgs;
 use self::verify::VerifyArgs;
 use super::context::{CommandContext, Exit};
-use super::output::said_as_json;
+use super::output::output_as_json;
 use crate::config::{self, DirectoryConfig};
 
 /// Arguments of `directory`.
@@ -84,7 +84,7 @@ async fn run_directory(command: &DirectoryFileCommand, context: &mut CommandCont
             let check = async |context: &mut CommandContext<'_>, _: &mut Map<String, Value>| {
                 check_domain_rights(&config, ldap, context).await
             };
-            said_as_json(Map::new(), context, check).await
+            output_as_json(Map::new(), context, check).await
         }
         (Some(DirectoryConfig::Ldap(ldap)), true, json) => run_show(&config.own_machine(), ldap, json, context).await,
         _ => directory(command, context),

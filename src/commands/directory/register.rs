@@ -17,7 +17,7 @@ use super::registration::{
 use crate::commands::configuration::{ConfigArgs, load_using};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::init::adopt;
-use crate::commands::output::{said_as_json, write_escaped};
+use crate::commands::output::{output_as_json, write_escaped};
 use crate::config::{Config, Secret};
 use crate::directory::ldap::Registrar;
 use crate::directory::published::read_public_keys;
@@ -155,7 +155,7 @@ fn ldif(
 }
 
 /// Runs `mqbridge directory register`.
-pub async fn run(args: &RegisterArgs, context: &mut CommandContext<'_>) -> Exit {
+pub(crate) async fn run(args: &RegisterArgs, context: &mut CommandContext<'_>) -> Exit {
     let config = match load_using(&[Secret::Directory, Secret::PrivateKeys], &args.config.config, context) {
         Ok(config) => config,
         Err(exit) => return exit,
@@ -168,7 +168,7 @@ pub async fn run(args: &RegisterArgs, context: &mut CommandContext<'_>) -> Exit 
         outcome.unwrap_or_else(|failure| failure.report(context))
     };
     if args.json {
-        said_as_json(Map::new(), context, async |context, _| register(context).await).await
+        output_as_json(Map::new(), context, async |context, _| register(context).await).await
     } else {
         register(context).await
     }

@@ -32,7 +32,7 @@ pub struct VerifyArgs {
 }
 
 /// Runs `mqbridge directory verify`.
-pub async fn run(args: &VerifyArgs, context: &mut CommandContext<'_>) -> Exit {
+pub(crate) async fn run(args: &VerifyArgs, context: &mut CommandContext<'_>) -> Exit {
     let config = match load_using(&[Secret::Directory, Secret::PrivateKeys], &args.config.config, context) {
         Ok(config) => config,
         Err(exit) => return exit,

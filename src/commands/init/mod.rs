@@ -42,7 +42,7 @@ pub struct InitArgs {
 
 /// Runs `mqbridge init`: creates the state directory, identity and key if they are missing. With `--id`, also adopts a
 /// GUID that Active Directory assigned.
-pub fn run(args: &InitArgs, context: &mut CommandContext<'_>) -> Exit {
+pub(crate) fn run(args: &InitArgs, context: &mut CommandContext<'_>) -> Exit {
     let config = match load(&args.config.config, context) {
         Ok(config) => config,
         Err(exit) => return exit,
@@ -120,7 +120,7 @@ fn make(config: &Config, now: Timestamp) -> Result<CommandOutput, String> {
 ///
 /// # Errors
 /// Queued messages still refer to the old GUID, the bridge is running, or a file can't be read or written.
-pub fn adopt(config: &Config, guid: Guid, now: Timestamp) -> Result<bool, String> {
+pub(crate) fn adopt(config: &Config, guid: Guid, now: Timestamp) -> Result<bool, String> {
     let state_dir = &config.queue_manager.state_dir;
     let _alone = KeyLock::wait(state_dir, KeyLock::COMMAND).map_err(|error| error.to_string())?;
     let key_file = config.keys.private_key_file.as_deref();

@@ -19,7 +19,7 @@ use std::path::Path;
 
 use serde_json::json;
 
-pub use self::args::QueueArgs;
+pub(crate) use self::args::QueueArgs;
 use self::args::{ExportArgs, FailedArgs, MoveArgs, PurgeArgs, QueueCommand, ReplayArgs, SelectionArgs};
 use self::job::QueueJob;
 use super::configuration::control_socket;

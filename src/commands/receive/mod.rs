@@ -69,7 +69,7 @@ pub(super) async fn run(args: &ReceiveArgs, context: &mut CommandContext<'_>) ->
 
 async fn listen(
     args: &ReceiveArgs,
-    looking: DecodeOptions,
+    options: DecodeOptions,
     context: &mut CommandContext<'_>,
 ) -> Result<(), ReceiveError> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(ReceiveError::Signals)?;
@@ -94,7 +94,7 @@ async fn listen(
         let Some(delivery) = delivery else {
             break args.count.map_or(Ok(()), |wanted| Err(ReceiveError::Interrupted { received, wanted }));
         };
-        let printed = PrintedMessage::new(delivery.message(), delivery.peer(), &looking);
+        let printed = PrintedMessage::new(delivery.message(), delivery.peer(), &options);
         let text = if args.json { json_line(&printed) } else { printed.to_text() };
         if let Err(error) = context.out.write_all(text.as_bytes()).and_then(|()| context.out.flush()) {
             break Err(ReceiveError::Output(error));

@@ -45,9 +45,9 @@ struct Encryption {
 }
 
 impl PrintedMessage {
-    pub(super) fn new(message: &UserMessage, peer: Peer, looking: &DecodeOptions) -> Self {
+    pub(super) fn new(message: &UserMessage, peer: Peer, options: &DecodeOptions) -> Self {
         let properties = &message.properties;
-        let mut opened = looking.open(message);
+        let mut opened = options.open(message);
         let signature_check = check_signature(message, &mut opened);
         let (body, why) = match opened {
             Some(Ok(clear)) if clear.is_ambiguous() => {

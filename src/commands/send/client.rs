@@ -21,7 +21,7 @@ use crate::security::{
 
 /// The messages to send, and their destination.
 #[derive(Clone, Debug)]
-pub struct SendRequest {
+pub(crate) struct SendRequest {
     /// The destination queue.
     pub to: FormatName,
     /// The host to connect to, if the destination names none or a proxy is in between.
@@ -68,7 +68,7 @@ pub struct SendRequest {
 
 /// The delivery mode, which determines the acknowledgment to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub(crate) enum Mode {
     /// Wait until the receiver has the message in memory.
     Express,
     /// Wait until the receiver has the message on disk.
@@ -82,7 +82,7 @@ pub enum Mode {
 
 /// The result of a successful send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sent {
+pub(crate) struct Sent {
     /// The id of the first message.
     pub first: MessageId,
     /// The number of messages sent.
@@ -93,7 +93,7 @@ pub struct Sent {
 
 /// Why messages were not sent.
 #[derive(Debug, thiserror::Error)]
-pub enum SendError {
+pub(crate) enum SendError {
     /// The destination can't be reached by this protocol.
     #[error("cannot send to {name} over TCP 1801; {expected}")]
     Destination {

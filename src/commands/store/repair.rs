@@ -19,12 +19,12 @@ use crate::telemetry::text::counted;
 pub(super) async fn verify(args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {
     let state = locate(&args.config.config, context)?;
     let report = read_store(&state, |store, meter| Ok(store.verify(meter)?)).await?;
-    let mut said = describe(&state.directory.join(STORE_FILE), &report);
+    let mut text = describe(&state.directory.join(STORE_FILE), &report);
     if !report.is_damaged() {
-        return Ok((said, Exit::Done));
+        return Ok((text, Exit::Done));
     }
-    said.text += "Stop the bridge, check the disk, and run: mqbridge store salvage\n";
-    Ok((said, Exit::Failed))
+    text.text += "Stop the bridge, check the disk, and run: mqbridge store salvage\n";
+    Ok((text, Exit::Failed))
 }
 
 pub(super) async fn salvage(args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {
@@ -40,15 +40,15 @@ pub(super) async fn salvage(args: &JsonArgs, context: &CommandContext<'_>) -> St
     let kept = kept.unwrap_or_else(|| path.with_file_name(name));
     let (old_file, now) = (kept.clone(), u32::try_from(now.as_second()).unwrap_or(u32::MAX));
     let report = with_progress(None, move |meter| Ok(store.salvage(&old_file, now, meter)?)).await?;
-    let mut said = describe(&path, &report);
+    let mut text = describe(&path, &report);
     let _ = writeln!(
-        said.text,
+        text.text,
         "Rebuilt the store with {}. The old file is {}; delete it when you no longer need it.",
         counted(report.total(|queue| queue.messages), "message"),
         kept.display()
     );
-    said.json["kept_file"] = json!(kept.display().to_string());
-    Ok((said, Exit::Done))
+    text.json["kept_file"] = json!(kept.display().to_string());
+    Ok((text, Exit::Done))
 }
 
 fn describe(path: &Path, report: &Report) -> CommandOutput {

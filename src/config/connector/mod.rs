@@ -13,7 +13,6 @@ pub(super) mod uri_source;
 use std::collections::BTreeMap;
 
 use connector_api::BrokerConfig;
-pub use connector_api::{ClientCertificate, TlsFiles};
 
 pub(crate) use self::amqp10::Amqp10Config;
 pub(crate) use self::exposure::{ExposedBroker, is_exposed};

@@ -170,7 +170,7 @@ fn read_routes(
         let text = format!("there is no route; write one as {}", directory.join("NAME.toml").display());
         context.report(Severity::Warning, path, None, None, text);
     }
-    let surroundings = RouteContext {
+    let route_context = RouteContext {
         // Without the machine's name, local queues can't be recognised.
         machine: main.map(|main| &main.process.queue_manager).filter(|machine| !machine.name.is_empty()),
         connectors: main.map(|main| &main.connectors),
@@ -179,8 +179,8 @@ fn read_routes(
         has_directory: main.map(|main| main.process.has_directory),
         has_domain: main.is_some_and(|main| matches!(main.process.directory, Some(DirectoryConfig::Ldap(_)))),
     };
-    let drafts: Vec<RouteDraft> = files.iter().filter_map(|file| read_route(file, surroundings, context)).collect();
-    conflicts::check_all(context, &drafts, surroundings);
+    let drafts: Vec<RouteDraft> = files.iter().filter_map(|file| read_route(file, route_context, context)).collect();
+    conflicts::check_all(context, &drafts, route_context);
     ledger::check_unique(&drafts, context);
     let pulling: Vec<_> = drafts.iter().filter_map(RouteDraft::pulling).collect();
     pull::check_queues(&pulling, context);
@@ -221,7 +221,7 @@ fn warn_of_strays(directory: &Path, strays: &[String], context: &Context<'_>) {
     context.report(Severity::Warning, directory, None, None, text);
 }
 
-fn read_route(path: &Path, surroundings: RouteContext<'_>, context: &Context<'_>) -> Option<RouteDraft> {
+fn read_route(path: &Path, route_context: RouteContext<'_>, context: &Context<'_>) -> Option<RouteDraft> {
     let text = match files::read(path) {
         Ok(text) => text,
         Err(why) => {
@@ -231,7 +231,7 @@ fn read_route(path: &Path, surroundings: RouteContext<'_>, context: &Context<'_>
     };
     let document = Document::new(path, &text, context);
     let table = document.parse()?;
-    let draft = draft::read(&document, &document.root(table.get_ref()), surroundings);
+    let draft = draft::read(&document, &document.root(table.get_ref()), route_context);
     warn_of_modes(path, None, context);
     Some(draft)
 }

@@ -10,7 +10,7 @@ use super::queue_name::is_with_domain;
 
 /// All names and addresses that refer to this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OwnNames {
+pub(crate) struct OwnNames {
     /// `queue_manager.name` in lower case.
     name: String,
     names: HashMap<String, OwnName>,
@@ -21,7 +21,7 @@ pub struct OwnNames {
 
 /// Why a name refers to this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OwnName {
+pub(crate) enum OwnName {
     /// The name is `queue_manager.name`.
     Configured,
     /// The name is in `queue_manager.accept_as`.
@@ -46,7 +46,7 @@ impl fmt::Display for OwnName {
 
 impl OwnNames {
     /// Creates the set from `name` and `accept_as`. `localhost`, `.` and loopback addresses are always included.
-    pub fn new<'a>(name: &'a str, accept_as: impl IntoIterator<Item = &'a str>) -> Self {
+    pub(crate) fn new<'a>(name: &'a str, accept_as: impl IntoIterator<Item = &'a str>) -> Self {
         let (names, addresses, listed) = Default::default();
         let mut own = Self { name: name.to_lowercase(), names, addresses, listed };
         let local = ["localhost", "."].map(|name| (name, OwnName::Local));
@@ -77,13 +77,13 @@ impl OwnNames {
 
     /// Returns whether a direct name refers to this machine. `called`, the address that the sender connected to, always
     /// does.
-    pub fn mean(&self, name: &DirectName, called: IpAddr) -> bool {
+    pub(crate) fn mean(&self, name: &DirectName, called: IpAddr) -> bool {
         self.why(name, called).is_some()
     }
 
     /// Returns why a direct name refers to this machine, or `None` if it does not. `queue_manager.name` matches with
     /// any domain, because Windows knows itself by its full DNS name.
-    pub fn why(&self, name: &DirectName, called: IpAddr) -> Option<OwnName> {
+    pub(crate) fn why(&self, name: &DirectName, called: IpAddr) -> Option<OwnName> {
         let is_in_a_domain = || {
             matches!(name.protocol, Protocol::Tcp | Protocol::Os)
                 && address(&name.address).is_none()

@@ -275,7 +275,7 @@ fn check_characters(name: &str) -> Result<(), &'static str> {
 ///
 /// # Errors
 /// Why the name is invalid, worded to follow a colon.
-pub fn check_sub_queue(name: &str) -> Result<(), &'static str> {
+pub(crate) fn check_sub_queue(name: &str) -> Result<(), &'static str> {
     const MAX_CHARACTERS: usize = 32;
     if name.is_empty() || name.encode_utf16().count() > MAX_CHARACTERS {
         return Err("it must have 1 to 32 characters after the semicolon");

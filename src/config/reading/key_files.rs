@@ -12,7 +12,7 @@ use crate::security::{BadAuthority, Keyring, PrivateKey, Trust};
 ///
 /// # Errors
 /// A file is unusable, or none of them holds a root certificate.
-pub fn read_trust(files: &[PathBuf]) -> Result<Trust, String> {
+pub(crate) fn read_trust(files: &[PathBuf]) -> Result<Trust, String> {
     let mut trust = Trust::default();
     files.iter().try_for_each(|file| add_authorities(&mut trust, file))?;
     if trust.has_root() {

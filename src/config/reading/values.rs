@@ -20,7 +20,7 @@ const TIME_UNITS: [(&str, u64); 5] =
 /// # Errors
 /// Decimal units such as `MB` are refused with a suggestion of the binary unit, because queue managers and brokers
 /// count in powers of two.
-pub fn parse_size(text: &str) -> Result<u64, ParseQuantityError> {
+pub(crate) fn parse_size(text: &str) -> Result<u64, ParseQuantityError> {
     let (number, unit) = split(text);
     let quoted = super::problem::Quoted(text);
     let expected = |hint: &str| ParseQuantityError(format!("{quoted} is not a size; {hint}"));
@@ -45,7 +45,7 @@ pub fn parse_size(text: &str) -> Result<u64, ParseQuantityError> {
 ///
 /// # Errors
 /// A bare number is refused, because its unit is ambiguous.
-pub fn parse_time(text: &str) -> Result<Duration, ParseQuantityError> {
+pub(crate) fn parse_time(text: &str) -> Result<Duration, ParseQuantityError> {
     let (number, unit) = split(text);
     let quoted = super::problem::Quoted(text);
     let expected = |hint: &str| ParseQuantityError(format!("{quoted} is not a time; {hint}"));

@@ -14,7 +14,7 @@ use crate::config::reading::problem::{Quoted, Severity};
 use crate::config::reading::raw::Context;
 
 /// Checks for conflicts between routes: no two may receive for the same queue under any of its names.
-pub(in crate::config) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], surroundings: RouteContext<'_>) {
+pub(in crate::config) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], route_context: RouteContext<'_>) {
     let mut names: HashMap<String, &RouteDraft> = HashMap::new();
     let mut queues: HashMap<(Option<&str>, String), &RouteDraft> = HashMap::new();
     let mut private_ids: HashMap<(Option<&str>, u32), &RouteDraft> = HashMap::new();
@@ -28,7 +28,7 @@ pub(in crate::config) fn check_all(context: &Context<'_>, drafts: &[RouteDraft],
             report(None, None, "the file's name differs only in case from that".to_owned(), other);
         }
         // Without the bridge's name, queues of different machines can't be distinguished.
-        if surroundings.machine.is_some()
+        if route_context.machine.is_some()
             && let Some(queue) = &draft.queue
             && let Some(other) = queues.insert((draft.computer.as_deref(), queue_name::identity(&queue.value)), draft)
         {
@@ -51,7 +51,7 @@ pub(in crate::config) fn check_all(context: &Context<'_>, drafts: &[RouteDraft],
             report(Some(guid.line), Some("from.guid"), format!("{} is also the GUID", guid.value), other);
         }
     }
-    if let Some(machine) = surroundings.machine {
+    if let Some(machine) = route_context.machine {
         check_response_queues(context, machine, drafts, &queues);
     }
 }

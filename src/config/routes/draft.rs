@@ -71,9 +71,9 @@ impl RouteContext<'_> {
 pub(in crate::config) fn read(
     document: &Document<'_>,
     root: &Section<'_>,
-    surroundings: RouteContext<'_>,
+    route_context: RouteContext<'_>,
 ) -> RouteDraft {
-    let connectors = surroundings.connectors;
+    let connectors = route_context.connectors;
     let name = document.path.file_stem().map_or_else(String::new, |stem| stem.to_string_lossy().into_owned());
     if !is_name(&name) {
         let text = format!(
@@ -106,17 +106,17 @@ pub(in crate::config) fn read(
     };
     // If `from.connector` is missing, `[to]` shows the route's direction.
     if from.has("connector") || (to.has("queue") && !to.has("connector")) {
-        let route = return_route::read(name, root, &security, mode, surroundings, required, shared);
+        let route = return_route::read(name, root, &security, mode, route_context, required, shared);
         draft.route = route.map(|route| AnyRoute::ToMsmq(Box::new(route)));
     } else {
-        draft.pull = PullDraft::read(&from, surroundings.machines);
+        draft.pull = PullDraft::read(&from, route_context.machines);
         if draft.pull.is_none() {
-            (draft.queue, draft.computer) =
-                read_queue(&from, mode, surroundings).map_or((None, None), |(queue, computer)| (Some(queue), computer));
+            (draft.queue, draft.computer) = read_queue(&from, mode, route_context)
+                .map_or((None, None), |(queue, computer)| (Some(queue), computer));
         }
         draft.private_id = read_private_id(&from, draft.queue.as_ref());
         draft.guid = read_guid(&from, draft.queue.as_ref());
-        let from = read_from_msmq(&from, &draft, surroundings, shared);
+        let from = read_from_msmq(&from, &draft, route_context, shared);
         // Pulling promises the order of the queue, and is too slow to gain much from a window.
         let to = read_to_amqp(&to, connectors, mode, draft.pull_source().is_some_and(|pull| pull.exclusive));
         if let Some((from, to)) = from.as_ref().zip(to.as_ref()) {
@@ -125,7 +125,7 @@ pub(in crate::config) fn read(
         let is_confirmed = from.as_ref().is_some_and(|from| from.acknowledge == Acknowledge::Confirmed);
         let routing_key = to.as_ref().map(|to| &to.routing_key);
         let (refused, unroutable) = read_on_failure(&root.section("on_failure"), is_confirmed, routing_key, shared);
-        let reseal = read_reseal(&security, mode, surroundings);
+        let reseal = read_reseal(&security, mode, route_context);
         let required = required.unwrap_or(true);
         let mut route = from.zip(to).map(|(from, to)| Route {
             name,

@@ -160,7 +160,7 @@ pub enum OnQuota {
 pub(super) fn read_queue(
     from: &Section<'_>,
     mode: SecurityMode,
-    surroundings: RouteContext<'_>,
+    route_context: RouteContext<'_>,
 ) -> Option<(Located<QueuePath>, Option<String>)> {
     let Some(text) = from.text("queue") else {
         if !from.has("queue") {
@@ -168,9 +168,9 @@ pub(super) fn read_queue(
         }
         return None;
     };
-    let computer = queue_name::machine_of(&text.value).and_then(|host| surroundings.foreign?.named(&host));
-    let foreign = computer.zip(surroundings.machine).map(|(computer, bridge)| computer.as_queue_manager(bridge));
-    let machine = foreign.as_ref().or(surroundings.machine).map(QueueManagerConfig::names);
+    let computer = queue_name::machine_of(&text.value).and_then(|host| route_context.foreign?.named(&host));
+    let foreign = computer.zip(route_context.machine).map(|(computer, bridge)| computer.as_queue_manager(bridge));
+    let machine = foreign.as_ref().or(route_context.machine).map(QueueManagerConfig::names);
     let queue = from.parsed("queue", &text, |text| {
         queue_name::parse_local(text, machine).map_err(|why| match queue_name::machine_of(text) {
             // Such a route is more likely meant for a consumer's computer than for an alias of the bridge.
@@ -219,7 +219,7 @@ pub(super) fn read_guid(from: &Section<'_>, queue: Option<&Located<QueuePath>>) 
 pub(super) fn read_from_msmq(
     from: &Section<'_>,
     draft: &RouteDraft,
-    surroundings: RouteContext<'_>,
+    route_context: RouteContext<'_>,
     shared: Shared,
 ) -> Option<MsmqSource> {
     let kinds = [("true", Accepts::Transactional), ("false", Accepts::NonTransactional), ("both", Accepts::Both)];
@@ -237,7 +237,7 @@ pub(super) fn read_from_msmq(
     );
     let senders = from
         .texts("senders")
-        .map_or(Senders::Everyone, |senders| senders::read(from, senders, surroundings.has_directory != Some(false)));
+        .map_or(Senders::Everyone, |senders| senders::read(from, senders, route_context.has_directory != Some(false)));
     let in_directory = from.flag("in_directory").is_none_or(|flag| flag.value);
     let min_hash = from.choice(
         "min_hash",

@@ -195,7 +195,7 @@ pub(in crate::config) fn read(
     root: &Section<'_>,
     security: &Section<'_>,
     mode: SecurityMode,
-    surroundings: RouteContext<'_>,
+    route_context: RouteContext<'_>,
     required: Option<bool>,
     shared: Shared,
 ) -> Option<ReturnRoute> {
@@ -210,12 +210,12 @@ pub(in crate::config) fn read(
     let keep = to.choice("message_id", &[("keep", true), ("new", false)]);
     let keep_message_id =
         keep.as_ref().map_or(!is_confirmed || mode == SecurityMode::Transparent, |choice| choice.value);
-    let target = read_to_msmq(&to, mode, surroundings, keep_message_id);
+    let target = read_to_msmq(&to, mode, route_context, keep_message_id);
     if let Some(target) = &target {
         target.body.check(&to, &target.queue, target.body_type);
     }
     if let Some((Destination::Fixed(name), foreign)) =
-        target.as_ref().map(|target| &target.queue).zip(surroundings.foreign)
+        target.as_ref().map(|target| &target.queue).zip(route_context.foreign)
         && let Some(computer) = foreign.of_queue(name)
     {
         let text = format!(
@@ -233,7 +233,7 @@ pub(in crate::config) fn read(
     }
     let prefetch = if is_transactional { TRANSACTIONAL_PREFETCH } else { PREFETCH };
     let ledger = from.text("ledger");
-    let source = read_from_amqp(&from, surroundings.connectors, acknowledge, prefetch);
+    let source = read_from_amqp(&from, route_context.connectors, acknowledge, prefetch);
     if is_confirmed && target.as_ref().is_some_and(|target| target.queue == Destination::ReplyTo) {
         let why = "consumes only while the destination is reachable, and \"{reply_to}\" has many destinations; name one in \
                    to.queue";
@@ -243,9 +243,9 @@ pub(in crate::config) fn read(
             from.key_error("acknowledge", format!("\"confirmed\" {why}, or write \"safe\""));
         }
     }
-    let (protection, permits_plaintext) = read_protection(security, mode, surroundings);
+    let (protection, permits_plaintext) = read_protection(security, mode, route_context);
     let signs = matches!(protection, Protection::Own { sign: Some(_), .. });
-    let signing = SigningOptions::read(security, signs, surroundings);
+    let signing = SigningOptions::read(security, signs, route_context);
     let keep_destination = read_keep_destination(security, mode, is_transactional);
     // A load balancer must not drop all bridges while one Windows machine is off.
     let required = required.unwrap_or(!shared.is_set());
@@ -263,7 +263,7 @@ pub(in crate::config) fn read(
     };
     let implied = shared.ledger(&route.from.queue).filter(|_| is_transactional);
     let ledger = ledger.map(|it| ((&from, "ledger"), it)).or(implied.map(|it| ((root, "shared"), it)));
-    route.from.ledger = ledger.map(|(key, ledger)| super::ledger::check(key, ledger, &route, surroundings.connectors));
+    route.from.ledger = ledger.map(|(key, ledger)| super::ledger::check(key, ledger, &route, route_context.connectors));
     Some(route)
 }
 
@@ -282,7 +282,7 @@ fn read_keep_destination(security: &Section<'_>, mode: SecurityMode, is_transact
 }
 
 /// The returned `bool` is true for `encrypt = "none"`.
-fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: RouteContext<'_>) -> (Protection, bool) {
+fn read_protection(security: &Section<'_>, mode: SecurityMode, route_context: RouteContext<'_>) -> (Protection, bool) {
     let sign = security.flag("sign").filter(|sign| sign.value);
     let ciphers = Cipher::ALL.map(|cipher| (cipher.name(), Some(cipher)));
     let encrypt = security.choice("encrypt", &[&ciphers[..], &[("none", None)]].concat());
@@ -304,7 +304,7 @@ fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: Rou
         security.warning("signature_form", form.line, "has no effect without sign = true".to_owned());
     }
     if let Some(encrypt) = &encrypt {
-        surroundings.need_directory(security, "encrypt", encrypt.line);
+        route_context.need_directory(security, "encrypt", encrypt.line);
     }
     let sign = sign.map(|_| form.map_or(SignatureForm::default(), |form| form.value));
     (Protection::Own { sign, encrypt: encrypt.map(|encrypt| encrypt.value) }, permits_plaintext)
@@ -470,7 +470,7 @@ fn destination(text: &str, machine: Option<&QueueManagerConfig>) -> Result<Desti
 ///
 /// # Errors
 /// The name is read-only, a sub-queue, not a single queue, or uses an unsupported protocol.
-pub fn check_sendable(name: &FormatName) -> Result<(), String> {
+pub(crate) fn check_sendable(name: &FormatName) -> Result<(), String> {
     let is_sub_queue = |path: &QueuePath| {
         matches!(
             path,

@@ -82,7 +82,7 @@ pub enum ResealForm {
 pub(super) fn read_reseal(
     security: &Section<'_>,
     mode: SecurityMode,
-    surroundings: RouteContext<'_>,
+    route_context: RouteContext<'_>,
 ) -> Option<Reseal> {
     let machine = security.text("reseal_for");
     let form = security.choice("reseal_as", &[("msmq", ResealForm::Msmq), ("jwe", ResealForm::Jwe)]);
@@ -105,6 +105,6 @@ pub(super) fn read_reseal(
         security.error("reseal_for", machine.line, text.to_owned());
         return None;
     }
-    surroundings.need_directory(security, "reseal_for", machine.line);
+    route_context.need_directory(security, "reseal_for", machine.line);
     Some(Reseal { machine: machine.value, form: form.map_or(ResealForm::Msmq, |form| form.value) })
 }

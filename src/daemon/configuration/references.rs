@@ -185,7 +185,7 @@ fn short_for_jwe(machine: &str, key: &PublicKey) -> String {
 }
 
 /// Creates a warning for a configuration key in a route's file.
-pub fn route_warning(config: &Config, route: &str, key: &str, text: String) -> Problem {
+pub(crate) fn route_warning(config: &Config, route: &str, key: &str, text: String) -> Problem {
     let is_it = |file: &&PathBuf| file.file_stem().is_some_and(|stem| stem == route);
     // Skip the main file, which may have the same name as a route.
     let file = config.source_files.iter().skip(1).find(is_it).cloned().unwrap_or_default();

@@ -22,7 +22,7 @@ use crate::security::Provider;
 
 /// A signing certificate to register for a user or machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewCertificate {
+pub(crate) struct NewCertificate {
     /// The owner: a user's SID, a machine's GUID, or a name.
     pub owner: String,
     /// Path of the certificate file.
@@ -33,7 +33,7 @@ pub struct NewCertificate {
 
 /// Details of a user to add.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewUser {
+pub(crate) struct NewUser {
     /// Display name.
     pub name: String,
     /// Group names, as used in access lists.
@@ -42,7 +42,7 @@ pub struct NewUser {
 
 /// A machine to add to the directory file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewMachine {
+pub(crate) struct NewMachine {
     /// The queue manager's identifier.
     pub guid: Guid,
     /// The computer name.
@@ -57,7 +57,7 @@ pub struct NewMachine {
 
 /// Error from editing a directory file.
 #[derive(Debug, thiserror::Error)]
-pub enum EditError {
+pub(crate) enum EditError {
     /// The existing file is invalid.
     #[error("{0}")]
     Faulty(Problems),
@@ -79,15 +79,7 @@ pub enum EditError {
 
 /// Adds a certificate to a user or machine, creating the user if `new_user` is set. Returns the owner and any warnings
 /// about the file.
-pub fn add_certificate(
-    path: &Path,
-    new: &NewCertificate,
-    environment: &dyn Fn(&str) -> Option<String>,
-) -> Result<(String, Problems), EditError> {
-    add_certificate_for(BridgeUser::of(None), path, new, environment)
-}
-
-pub(crate) fn add_certificate_for(
+pub(crate) fn add_certificate(
     user: BridgeUser,
     path: &Path,
     new: &NewCertificate,
@@ -143,15 +135,7 @@ fn read_certificate(file: &Path) -> Result<Bytes, EditError> {
 }
 
 /// Adds a machine. Returns any warnings about the file.
-pub fn add_machine(
-    path: &Path,
-    new: &NewMachine,
-    environment: &dyn Fn(&str) -> Option<String>,
-) -> Result<Problems, EditError> {
-    add_machine_for(BridgeUser::of(None), path, new, environment)
-}
-
-pub(crate) fn add_machine_for(
+pub(crate) fn add_machine(
     user: BridgeUser,
     path: &Path,
     new: &NewMachine,

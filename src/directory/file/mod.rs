@@ -16,17 +16,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
 pub(crate) use bridge_user::BridgeUser;
-pub use editing::{EditError, NewCertificate, NewMachine, NewUser, add_certificate, add_machine};
-pub(crate) use editing::{add_certificate_for, add_machine_for};
+pub(crate) use editing::{EditError, NewCertificate, NewMachine, NewUser, add_certificate, add_machine};
 use futures_util::future::{BoxFuture, ready};
-use msmq::wire::{Guid, Sid};
-pub(crate) use names::UserIndex;
-pub use names::{NameMatch, groups};
-pub(crate) use reading::named_files;
-pub use reading::{read, read_for};
+use msmq::wire::{Guid, SenderId};
+pub(crate) use names::{NameMatch, UserIndex, groups};
+pub use reading::read;
+pub(crate) use reading::{named_files, read_for};
 pub use snapshot::Snapshot;
 
-use super::{Answer, CertificateDigest, Directory, Machine, PathName, Queue, User};
+use super::{AccountState, Answer, CacheMode, Directory, Machine, PathName, Queue, User, UserKey, UserQuery};
 use crate::config::{Config, Problem, Problems, Severity};
 
 /// A directory backed by a TOML file. Cheap to clone; all clones see a reload.
@@ -96,15 +94,18 @@ impl FileDirectory {
 }
 
 impl Directory for FileDirectory {
-    fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
-        self.answer(|snapshot| snapshot.user_by_sid(sid))
+    fn user<'a>(&'a self, query: &'a UserQuery, _: CacheMode) -> BoxFuture<'a, Answer<User>> {
+        self.answer(|snapshot| match &query.key {
+            UserKey::Sid(sid) => snapshot.user_by_sid(sid),
+            UserKey::Certificate(digest) => snapshot.user_by_certificate(*digest),
+        })
     }
 
-    fn user_by_certificate(&self, digest: CertificateDigest) -> BoxFuture<'_, Answer<User>> {
-        self.answer(|snapshot| snapshot.user_by_certificate(digest))
+    fn account_state<'a>(&'a self, _: &'a SenderId, _: CacheMode) -> BoxFuture<'a, Answer<AccountState>> {
+        Box::pin(async { Ok(None) })
     }
 
-    fn machine_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {
+    fn machine_by_guid(&self, guid: Guid, _: CacheMode) -> BoxFuture<'_, Answer<Machine>> {
         self.answer(|snapshot| snapshot.machine_by_guid(guid))
     }
 
@@ -116,7 +117,7 @@ impl Directory for FileDirectory {
         self.answer(|snapshot| snapshot.queue_by_guid(guid))
     }
 
-    fn queue_by_path<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>> {
+    fn queue_by_path<'a>(&'a self, path: &'a PathName, _: CacheMode) -> BoxFuture<'a, Answer<Queue>> {
         self.answer(|snapshot| snapshot.queue_by_path(path))
     }
 

@@ -11,7 +11,7 @@ use crate::security::Trustee;
 
 /// What a name in a sender list refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NameMatch {
+pub(crate) enum NameMatch {
     /// A group with at least one member, or a user name that includes its domain.
     Known,
     /// A user whose name has no domain, and could therefore be confused with a group.
@@ -75,7 +75,7 @@ impl<'a> UserIndex<'a> {
 
 /// Returns a user's groups, each with and without its domain. A group without a domain belongs to the user's, as in
 /// Active Directory.
-pub fn groups(user: &User) -> Vec<String> {
+pub(crate) fn groups(user: &User) -> Vec<String> {
     let domain = user.name.split_once('\\').map(|(domain, _)| domain);
     let both = |group: &String| {
         let other = match group.split_once('\\') {

@@ -41,7 +41,7 @@ pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Result
 ///
 /// # Errors
 /// Returns all errors and warnings if the file is invalid, or if it is absent and a route needs it.
-pub fn read_for(
+pub(crate) fn read_for(
     config: &Config,
     path: &Path,
     environment: &dyn Fn(&str) -> Option<String>,

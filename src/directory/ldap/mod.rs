@@ -39,16 +39,15 @@ pub(crate) use dn::{dns_domain, parent as parent_dn};
 use entry::{Entry, InvalidAttribute};
 use futures_util::future::BoxFuture;
 use msmq::net::Clock;
-use msmq::wire::{Guid, SenderId, Sid};
+use msmq::wire::{Guid, SenderId};
 use names::NameCache;
-pub use registering::Registrar;
+pub(crate) use registering::Registrar;
 use searching::Wanted;
 use servers::ServerPool;
-pub use survey::DirectoryCounts;
+pub(crate) use survey::DirectoryCounts;
 
 use super::{
-    AccountState, Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User,
-    UserDetail, UserQuery,
+    AccountState, Answer, CacheMode, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User, UserQuery,
 };
 use crate::config::reading::problem::Escaped;
 use crate::config::{LdapConfig, LdapUri};
@@ -97,11 +96,7 @@ impl Directory for LdapDirectory {
         self.servers.worst().advice()
     }
 
-    fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
-        Box::pin(async { self.find_user(&UserQuery::by_sid(sid, UserDetail::All)).await })
-    }
-
-    fn user_for<'a>(&'a self, query: &'a UserQuery, _anew: bool) -> BoxFuture<'a, Answer<User>> {
+    fn user<'a>(&'a self, query: &'a UserQuery, _: CacheMode) -> BoxFuture<'a, Answer<User>> {
         Box::pin(self.find_user(query))
     }
 
@@ -109,15 +104,11 @@ impl Directory for LdapDirectory {
         Box::pin(async { self.queue_manager_named(name, Wanted::ReachableOne).await == Ok(None) })
     }
 
-    fn account_state<'a>(&'a self, sender: &'a SenderId, _anew: bool) -> BoxFuture<'a, Answer<AccountState>> {
+    fn account_state<'a>(&'a self, sender: &'a SenderId, _: CacheMode) -> BoxFuture<'a, Answer<AccountState>> {
         Box::pin(self.find_account_state(sender))
     }
 
-    fn user_by_certificate(&self, digest: CertificateDigest) -> BoxFuture<'_, Answer<User>> {
-        Box::pin(async move { self.find_user(&UserQuery::by_certificate(digest, UserDetail::All)).await })
-    }
-
-    fn machine_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {
+    fn machine_by_guid(&self, guid: Guid, _: CacheMode) -> BoxFuture<'_, Answer<Machine>> {
         Box::pin(self.find_machine(guid))
     }
 
@@ -133,14 +124,14 @@ impl Directory for LdapDirectory {
         Box::pin(self.find_queue(guid))
     }
 
-    fn queue_by_path<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>> {
+    fn queue_by_path<'a>(&'a self, path: &'a PathName, _: CacheMode) -> BoxFuture<'a, Answer<Queue>> {
         Box::pin(self.find_queue_at(path))
     }
 }
 
 /// Checks the password and CA files, and returns the configuration key and message for each problem. Blocks on file
 /// I/O.
-pub fn inspect(config: &LdapConfig) -> Vec<(&'static str, String)> {
+pub(crate) fn inspect(config: &LdapConfig) -> Vec<(&'static str, String)> {
     let password = config.password.read().err().map(|why| ("bind_password_file", why));
     let authorities = connection::tls_config(config.ca_file.as_deref()).err().map(|why| ("tls.ca_file", why));
     password.into_iter().chain(authorities).collect()

@@ -15,7 +15,7 @@ use crate::directory::registration::{Attribute, Change, ExistingObjects, Object,
 
 /// Reads and changes registrations, each at a controller of its own domain. It caches no object and retries no change.
 #[derive(Debug)]
-pub struct Registrar {
+pub(crate) struct Registrar {
     directory: LdapDirectory,
     server: LdapUri,
     base: String,
@@ -26,7 +26,7 @@ impl Registrar {
     ///
     /// # Errors
     /// Returns the errors of all servers that were tried.
-    pub async fn open(config: LdapConfig) -> Result<Self, String> {
+    pub(crate) async fn open(config: LdapConfig) -> Result<Self, String> {
         let base = config.base_dn.clone();
         let directory = LdapDirectory::new(config, Clock::start());
         let server = directory.servers.current().await.map_err(|error| error.reason)?;
@@ -34,17 +34,17 @@ impl Registrar {
     }
 
     /// Returns the URI of the connected server.
-    pub const fn server(&self) -> &LdapUri {
+    pub(crate) const fn server(&self) -> &LdapUri {
         &self.server
     }
 
     /// Returns the warning to show if no users or machines are found below the base DN.
-    pub fn nothing_below_base(&self) -> String {
+    pub(crate) fn nothing_below_base(&self) -> String {
         nothing_below(&self.base)
     }
 
     /// Returns the distinguished name of the computer with this name.
-    pub async fn computer_named(&self, name: &str) -> Result<Option<String>, String> {
+    pub(crate) async fn computer_named(&self, name: &str) -> Result<Option<String>, String> {
         let filter = filter::and(&[filter::class("computer"), filter::text("sAMAccountName", &computer_account(name))]);
         let found = self.directory.below_base(&filter, &["sAMAccountName"], Wanted::ReachableOne).await;
         let found = found.map_err(|error| error.reason)?;
@@ -56,7 +56,7 @@ impl Registrar {
     }
 
     /// Returns the name and GUID of each site in the forest.
-    pub async fn sites(&self) -> Result<Vec<(String, Guid)>, String> {
+    pub(crate) async fn sites(&self) -> Result<Vec<(String, Guid)>, String> {
         let root = self.search("", Scope::Base, &filter::class("*"), &["configurationNamingContext"]).await?;
         let context = root.first().and_then(|root| root.values("configurationNamingContext").first());
         let context = context.and_then(|value| std::str::from_utf8(value).ok());
@@ -72,13 +72,13 @@ impl Registrar {
     }
 
     /// Counts the users and computers that have a registered certificate.
-    pub async fn signers(&self) -> Result<usize, String> {
+    pub(crate) async fn signers(&self) -> Result<usize, String> {
         let filter = filter::and(&[filter::class("user"), "(mSMQDigests=*)".to_owned()]);
         self.directory.count(&filter).await.map_err(|error| error.reason)
     }
 
     /// Reads a computer object, its queue manager and its queues.
-    pub async fn find(&self, computer_dn: &str) -> Result<ExistingObjects, String> {
+    pub(crate) async fn find(&self, computer_dn: &str) -> Result<ExistingObjects, String> {
         let computer = self.object(computer_dn).await?;
         let manager = self.object(&child("msmq", computer_dn)).await?;
         let queues = match &manager {
@@ -92,7 +92,7 @@ impl Registrar {
     }
 
     /// Applies one change to the directory.
-    pub async fn apply(&self, change: &Change) -> Result<(), String> {
+    pub(crate) async fn apply(&self, change: &Change) -> Result<(), String> {
         let (Change::Add { object: Object { dn, .. }, .. } | Change::Modify { dn, .. }) = change;
         let servers = self.directory.controllers_of(dn).await.map_err(|error| error.reason)?;
         let (_, connection) = servers.connection().await.map_err(|error| error.reason)?;

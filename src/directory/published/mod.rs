@@ -12,12 +12,10 @@ mod public_keys;
 mod security_descriptor;
 mod sign_certificates;
 
-pub use public_keys::{PublishedKeys, read_public_keys, write_public_keys};
+pub use public_keys::{read_public_keys, write_public_keys};
 pub use security_descriptor::{BadDescriptor, access_list};
-pub use sign_certificates::{
-    SignCertificates, add_sign_certificate, read_sign_certificates, sign_certificate_identifier,
-    write_sign_certificates,
-};
+pub(crate) use sign_certificates::{SignCertificates, sign_certificate_identifier};
+pub use sign_certificates::{add_sign_certificate, read_sign_certificates, write_sign_certificates};
 
 /// Error: an attribute value cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,12 +31,12 @@ pub enum Malformed {
         least: usize,
     },
     /// The declared length is smaller than the header.
-    #[error("{value} declares a length of {said} bytes; the minimum is {least}")]
+    #[error("{value} declares a length of {announced} bytes; the minimum is {least}")]
     Length {
         /// Name of the structure in the specification.
         value: &'static str,
         /// Declared size in bytes.
-        said: u32,
+        announced: u32,
         /// Minimum size in bytes.
         least: usize,
     },

@@ -28,11 +28,11 @@ pub struct PublishedKeys {
 /// Parses MQDSPUBLICKEYS (MS-MQMQ 2.2.2), assigning the keys by provider name.
 pub fn read_public_keys(value: &[u8]) -> Result<PublishedKeys, Malformed> {
     let mut rest = value;
-    let (Some(said), Some(count)) = (take_u32(&mut rest), take_u32(&mut rest)) else {
+    let (Some(announced), Some(count)) = (take_u32(&mut rest), take_u32(&mut rest)) else {
         return Err(Malformed::TooShort { value: NAME, size: value.len(), least: HEADER_SIZE });
     };
-    let entries = usize::try_from(said).ok().and_then(|said| said.checked_sub(HEADER_SIZE));
-    let entries = entries.ok_or(Malformed::Length { value: NAME, said, least: HEADER_SIZE })?;
+    let entries = usize::try_from(announced).ok().and_then(|announced| announced.checked_sub(HEADER_SIZE));
+    let entries = entries.ok_or(Malformed::Length { value: NAME, announced, least: HEADER_SIZE })?;
     // Ignore bytes after the declared length. If that length is too large, read what is there.
     let mut rest = rest.get(..entries).unwrap_or(rest);
     let mut read = PublishedKeys::default();

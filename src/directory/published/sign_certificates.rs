@@ -58,7 +58,7 @@ pub fn write_sign_certificates(certificates: &[Bytes]) -> Vec<u8> {
 }
 
 /// Returns the identifier under which the bridge registers a certificate.
-pub fn sign_certificate_identifier(certificate: &[u8]) -> Guid {
+pub(crate) fn sign_certificate_identifier(certificate: &[u8]) -> Guid {
     Guid::derived(Guid::NULL, &digest(certificate).to_string())
 }
 

@@ -69,7 +69,7 @@ impl Object {
 
 /// The objects of a registration that currently exist in the directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ExistingObjects {
+pub(crate) struct ExistingObjects {
     /// The computer object.
     pub computer: Option<Object>,
     /// The queue manager object.
@@ -80,7 +80,7 @@ pub struct ExistingObjects {
 
 impl ExistingObjects {
     /// The attributes to read from each object.
-    pub const ATTRIBUTES: [&'static str; 23] = [
+    pub(crate) const ATTRIBUTES: [&'static str; 23] = [
         "cn",
         "objectGUID",
         "sAMAccountName",
@@ -112,12 +112,12 @@ impl ExistingObjects {
     }
 
     /// Returns a state in which only the computer object exists, with no known attributes.
-    pub fn computer_alone(dn: &str) -> Self {
+    pub(crate) fn computer_alone(dn: &str) -> Self {
         Self { computer: Some(Object { dn: dn.to_owned(), attributes: Vec::new() }), ..Self::default() }
     }
 
     /// Finds a queue's object by its `cn`, because a distinguished name can be spelled in several ways.
-    pub fn queue(&self, wanted: &RegisteredQueue) -> Option<&Object> {
+    pub(crate) fn queue(&self, wanted: &RegisteredQueue) -> Option<&Object> {
         self.queues.iter().find(|queue| wanted.is(queue))
     }
 }
@@ -159,7 +159,7 @@ pub struct UnreadableCertificates {
 ///
 /// # Errors
 /// Fails if the computer's existing certificates are unreadable, because they would be lost.
-pub fn changes(wanted: &Registration, found: &ExistingObjects) -> Result<Vec<Change>, UnreadableCertificates> {
+pub(crate) fn changes(wanted: &Registration, found: &ExistingObjects) -> Result<Vec<Change>, UnreadableCertificates> {
     let mut changes = Vec::new();
     if let Some(computer) = &found.computer {
         changes.extend(of_computer(wanted, computer)?);

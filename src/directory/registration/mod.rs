@@ -15,14 +15,17 @@ mod report;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-pub use changes::{Attribute, Change, ExistingObjects, Object, UnreadableCertificates, changes, first_certificate};
+pub use changes::first_certificate;
+pub(crate) use changes::{Attribute, Change, ExistingObjects, Object, UnreadableCertificates, changes};
 pub use ldif::render;
 pub(crate) use ldif::render_as_comments;
 use msmq::wire::{Guid, QueuePath};
 pub(super) use names::queue_names;
-pub use names::{MAX_COMPUTER_NAME, child, computer_account, computer_name, has_too_long_a_name};
-pub use report::{Finding, as_foreign, report, signing, too_long_a_name};
-pub(crate) use report::{has_other_keys, how_to_enable, report_of_foreign, signed_messages};
+pub(crate) use names::{MAX_COMPUTER_NAME, child, computer_account, computer_name, has_too_long_a_name};
+pub(crate) use report::{
+    Finding, as_foreign, has_other_keys, how_to_enable, report, report_of_foreign, signed_messages, signing,
+    too_long_a_name,
+};
 
 use super::ldap::dns_domain;
 use super::published::write_public_keys;
@@ -32,7 +35,7 @@ use crate::security::Provider;
 
 /// The directory objects that a queue manager should have.
 #[derive(Clone, Debug)]
-pub struct Registration {
+pub(crate) struct Registration {
     /// The computer name.
     pub name: String,
     /// All host names that the bridge accepts as its own in messages.
@@ -55,7 +58,7 @@ pub struct Registration {
 
 /// A public queue that should be in the directory.
 #[derive(Clone, Debug)]
-pub struct RegisteredQueue {
+pub(crate) struct RegisteredQueue {
     /// The queue name, without the machine name.
     pub name: String,
     /// Name of the route that receives the queue's messages.
@@ -74,7 +77,7 @@ pub struct RegisteredQueue {
 
 /// Registration options from the command line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RegistrationOptions {
+pub(crate) struct RegistrationOptions {
     /// The distinguished name of the computer.
     pub computer_dn: String,
     /// Whether to create the computer object if it does not exist.
@@ -90,7 +93,7 @@ pub struct RegistrationOptions {
 /// A published key that is on disk but not yet loaded by the running bridge, which therefore refuses messages encrypted
 /// for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnloadedKey {
+pub(crate) struct UnloadedKey {
     /// The cryptographic provider that the key is for.
     pub provider: Provider,
     /// Path of the key file.
@@ -115,7 +118,7 @@ const BASE_PRIORITY: u32 = 0;
 
 impl Registration {
     /// Builds the desired registration for a configuration. `own` is the queue manager's GUID.
-    pub fn new(
+    pub(crate) fn new(
         config: &Config,
         own: Guid,
         keys: PublicKeys,

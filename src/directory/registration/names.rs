@@ -8,7 +8,7 @@ const MAX_COMMON_NAME: usize = 63;
 const KEPT: usize = 55;
 
 /// Returns the DN of the child `name` of `parent`, with `name` escaped.
-pub fn child(name: &str, parent: &str) -> String {
+pub(crate) fn child(name: &str, parent: &str) -> String {
     let mut dn = String::from("CN=");
     let last = name.chars().count().saturating_sub(1);
     for (at, letter) in name.chars().enumerate() {
@@ -29,20 +29,20 @@ pub fn child(name: &str, parent: &str) -> String {
 }
 
 /// Maximum length of a computer name: the `NetBIOS` limit, which applies to `sAMAccountName` without its `$`.
-pub const MAX_COMPUTER_NAME: usize = 15;
+pub(crate) const MAX_COMPUTER_NAME: usize = 15;
 
 /// Returns the computer name of a DNS name: the part before the first dot.
-pub fn computer_name(name: &str) -> &str {
+pub(crate) fn computer_name(name: &str) -> &str {
     name.split('.').next().unwrap_or(name)
 }
 
 /// Returns whether the part before the first dot is too long for a domain computer's name.
-pub fn has_too_long_a_name(name: &str) -> bool {
+pub(crate) fn has_too_long_a_name(name: &str) -> bool {
     computer_name(name).chars().count() > MAX_COMPUTER_NAME
 }
 
 /// Returns a computer's account name: the part before the first dot in upper case, followed by `$`.
-pub fn computer_account(name: &str) -> String {
+pub(crate) fn computer_account(name: &str) -> String {
     format!("{}$", computer_name(name).to_uppercase())
 }
 

@@ -17,7 +17,7 @@ use crate::security::{Provider, PublicKey};
 
 /// The result of one registration check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// Whether the check passed.
     pub is_good: bool,
     /// Description of the result, with the remedy if the check failed.
@@ -31,7 +31,12 @@ const ABSENT: &str = "is not registered, or may not be read by this account";
 
 /// Checks the registration in the order in which a sender uses it. `own` is the bridge's GUID, and `unread` lists the
 /// keys that the running bridge has not loaded.
-pub fn report(wanted: &Registration, found: &ExistingObjects, own: Guid, unread: &[UnloadedKey]) -> Vec<Finding> {
+pub(crate) fn report(
+    wanted: &Registration,
+    found: &ExistingObjects,
+    own: Guid,
+    unread: &[UnloadedKey],
+) -> Vec<Finding> {
     report_on(wanted, found, ReportTarget::Bridge(own), unread)
 }
 
@@ -117,7 +122,7 @@ fn report_on(
 }
 
 /// Reports whether senders can sign messages. `signers` is the number of accounts with a registered certificate.
-pub fn signing(wanted: &Registration, signers: Result<usize, String>) -> Finding {
+pub(crate) fn signing(wanted: &Registration, signers: Result<usize, String>) -> Finding {
     let demanded = wanted.queues.iter().find(|queue| text(queue.object.values("mSMQAuthenticate")) == "TRUE");
     match (signers, demanded) {
         (Ok(0), Some(queue)) => Finding {
@@ -177,7 +182,7 @@ pub(crate) fn how_to_enable(account: &str, needs_password: bool) -> String {
 }
 
 /// Returns the error message for a computer name that is too long to register.
-pub fn too_long_a_name(name: &str) -> String {
+pub(crate) fn too_long_a_name(name: &str) -> String {
     format!(
         "the name {name} has more than {MAX_COMPUTER_NAME} characters before its first dot, which is too long \
          for a domain computer (sAMAccountName): shorten queue_manager.name, and keep the long name in accept_as"
@@ -185,7 +190,7 @@ pub fn too_long_a_name(name: &str) -> String {
 }
 
 /// Returns the error message for treating a foreign computer's object as the bridge's own.
-pub fn as_foreign(computer_dn: &str) -> String {
+pub(crate) fn as_foreign(computer_dn: &str) -> String {
     format!(
         "{computer_dn} is registered as a foreign computer, whose keys are not the bridge's: give the options \
          that it was registered with, --foreign and --key-file FILE. To make it the bridge's own, first set \

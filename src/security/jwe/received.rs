@@ -68,18 +68,9 @@ impl ReceivedJwe {
         ParsedJwe::read(std::str::from_utf8(text).ok()?).map(Self)
     }
 
-    /// Decrypts the JWE with the keyring. Returns `None` if it is for another recipient. Blocks for milliseconds per
-    /// key.
+    /// Decrypts the JWE with a key of at least `min_bits`, and also returns which key that was. Returns `None` if it is
+    /// for another recipient. Blocks for milliseconds per key.
     pub fn open<R: TryCryptoRng + ?Sized>(
-        &self,
-        keyring: &Keyring,
-        random: &mut R,
-    ) -> Result<Option<DecryptedJwe>, BadJwe> {
-        Ok(self.open_with_min_bits(keyring, PublicKey::MIN_JWE_BITS, random)?.map(|(jwe, _)| jwe))
-    }
-
-    /// Like [`Self::open`], with another minimum length for the RSA key. Also returns which key that was.
-    pub(crate) fn open_with_min_bits<R: TryCryptoRng + ?Sized>(
         &self,
         keyring: &Keyring,
         min_bits: usize,

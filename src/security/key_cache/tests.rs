@@ -16,7 +16,7 @@ const HOUR: u64 = 3_600_000;
 
 fn cache(memory: u64) -> KeyCache {
     let KeyCacheConfig { machines, keys_per_machine, lifetime, .. } = KeyCacheConfig::default();
-    KeyCache::with_memory(CacheLimits { machines, keys_per_machine, lifetime }, memory)
+    KeyCache::new(CacheLimits { machines, keys_per_machine, lifetime }, memory)
 }
 
 /// Returns a key whose [`UnwrappedKeys::operations`] differs from that of every other.
@@ -73,7 +73,7 @@ fn by_default_each_key_of_100_000_machines_costs_one_rsa_operation() {
     let cache = cache(KeyCache::DEFAULT_MEMORY);
     let round = |number, millis| misses(&cache, 0..100_000, number, millis);
     assert_eq!([round(0, 0), round(1, 1), round(0, 2), round(1, 3)], [100_000, 100_000, 0, 0]);
-    assert_eq!(cache.figures().evictions, 0);
+    assert_eq!(cache.stats().evictions, 0);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn a_machine_whose_only_key_has_expired_stays_protected() {
     let cache = cache(MEMORY);
     assert!(receive(&cache, &key(1, 0), 0) && !receive(&cache, &key(1, 0), 11 * HOUR));
     cache.sweep(at(12 * HOUR));
-    assert_eq!((cache.figures().machines, cache.figures().keys), (0, 0));
+    assert_eq!((cache.stats().machines, cache.stats().keys), (0, 0));
     assert!(receive(&cache, &key(1, 1), 12 * HOUR));
     flood(&cache, 1, 12 * HOUR);
     assert!(!receive(&cache, &key(1, 1), 13 * HOUR));
@@ -113,7 +113,7 @@ fn new_machines_replace_protected_ones_that_have_stopped() {
 #[test]
 fn a_new_machine_enters_a_full_cache_even_if_the_clock_stands_still() {
     for machines in 1..20 {
-        let cache = KeyCache::new(CacheLimits { machines: machines.try_into().unwrap(), ..cache(0).limits });
+        let cache = KeyCache::new(CacheLimits { machines: machines.try_into().unwrap(), ..cache(0).limits }, u64::MAX);
         for machine in 0..100 {
             assert!(receive(&cache, &key(machine, 0), 0) && !receive(&cache, &key(machine, 0), 0), "{machines}");
         }
@@ -163,7 +163,7 @@ fn a_hit_waits_neither_for_an_insertion_nor_for_another_shard() {
 #[test]
 fn concurrent_use_keeps_the_limits_and_counts_every_key() {
     let limits = CacheLimits { machines: 50.try_into().unwrap(), lifetime: Duration::from_secs(1), ..cache(0).limits };
-    let (cache, clock) = (KeyCache::new(limits), AtomicU64::new(0));
+    let (cache, clock) = (KeyCache::new(limits, u64::MAX), AtomicU64::new(0));
     let send = |thread: u32| {
         let mut inserted = 0;
         for step in 0..5000 {
@@ -173,13 +173,13 @@ fn concurrent_use_keeps_the_limits_and_counts_every_key() {
             if step % 500 == 0 {
                 cache.sweep(at(now));
             }
-            assert!(cache.figures().machines <= 50);
+            assert!(cache.stats().machines <= 50);
         }
         inserted
     };
     let inserted: u64 = std::thread::scope(|scope| {
         [0, 1, 2, 3].map(|thread| scope.spawn(move || send(thread))).map(|sender| sender.join().unwrap()).iter().sum()
     });
-    let figures = cache.figures();
-    assert_eq!((figures.hits + inserted, figures.keys as u64 + figures.evictions), (20_000, inserted));
+    let stats = cache.stats();
+    assert_eq!((stats.hits + inserted, stats.keys as u64 + stats.evictions), (20_000, inserted));
 }

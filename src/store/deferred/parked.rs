@@ -18,7 +18,7 @@ pub(in crate::store) type ParkingKey = (Option<usize>, QueueId);
 #[derive(Default)]
 pub(in crate::store) struct ParkedRequests {
     /// The waiting requests, each with a serial number.
-    lanes: BTreeMap<ParkingKey, VecDeque<(u64, Request)>>,
+    groups: BTreeMap<ParkingKey, VecDeque<(u64, Request)>>,
     parked: u64,
     bytes: u64,
     bytes_by_queue: BTreeMap<QueueId, u64>,
@@ -52,10 +52,10 @@ impl WriterState {
         match request {
             Request::Offer(offer) => Some((stream, offer.message.queue)),
             Request::Refuse { refusal, .. } => {
-                let mut lanes = self.parked.lanes.range((stream, QueueId(0))..=(stream, QueueId(u32::MAX)));
+                let mut groups = self.parked.groups.range((stream, QueueId(0))..=(stream, QueueId(u32::MAX)));
                 let parked =
-                    lanes.find(|(_, lane)| lane.iter().any(|(_, other)| other.sequence() == request.sequence()));
-                parked.map(|(lane, _)| *lane).or_else(|| Some((stream, self.pending.queue_of(&refusal.sequence)?)))
+                    groups.find(|(_, group)| group.iter().any(|(_, other)| other.sequence() == request.sequence()));
+                parked.map(|(group, _)| *group).or_else(|| Some((stream, self.pending.queue_of(&refusal.sequence)?)))
             }
             _ => None,
         }
@@ -63,13 +63,13 @@ impl WriterState {
 
     /// Returns whether this request must wait behind a parked one.
     pub(in crate::store) fn is_behind_parked(&self, request: &Request) -> bool {
-        !self.parked.is_empty() && self.lane_of(request).is_some_and(|lane| self.parked.lanes.contains_key(&lane))
+        !self.parked.is_empty() && self.lane_of(request).is_some_and(|group| self.parked.groups.contains_key(&group))
     }
 }
 
 impl ParkedRequests {
     pub(in crate::store) fn is_empty(&self) -> bool {
-        self.lanes.is_empty()
+        self.groups.is_empty()
     }
 
     /// Returns whether parked requests have reached their memory limit.
@@ -78,27 +78,27 @@ impl ParkedRequests {
     }
 
     /// Returns the lanes, longest waiting first, so that none starves while memory is short.
-    pub(in crate::store) fn lanes(&self) -> Vec<ParkingKey> {
-        let mut lanes: Vec<_> =
-            self.lanes.iter().filter_map(|(lane, requests)| Some((requests.front()?.0, *lane))).collect();
-        lanes.sort_unstable();
-        lanes.into_iter().map(|(_, lane)| lane).collect()
+    pub(in crate::store) fn groups(&self) -> Vec<ParkingKey> {
+        let mut groups: Vec<_> =
+            self.groups.iter().filter_map(|(group, requests)| Some((requests.front()?.0, *group))).collect();
+        groups.sort_unstable();
+        groups.into_iter().map(|(_, group)| group).collect()
     }
 
-    pub(in crate::store) fn push(&mut self, lane: ParkingKey, request: Request) {
+    pub(in crate::store) fn push(&mut self, group: ParkingKey, request: Request) {
         self.bytes += memory(&request);
-        *self.bytes_by_queue.entry(lane.1).or_default() += memory(&request);
-        self.lanes.entry(lane).or_default().push_back((self.parked, request));
+        *self.bytes_by_queue.entry(group.1).or_default() += memory(&request);
+        self.groups.entry(group).or_default().push_back((self.parked, request));
         self.parked += 1;
     }
 
-    pub(in crate::store) fn front(&self, lane: &ParkingKey) -> Option<&Request> {
-        self.lanes.get(lane)?.front().map(|(_, request)| request)
+    pub(in crate::store) fn front(&self, group: &ParkingKey) -> Option<&Request> {
+        self.groups.get(group)?.front().map(|(_, request)| request)
     }
 
-    pub(in crate::store) fn pop(&mut self, lane: &ParkingKey) -> Option<Request> {
-        let (_, request) = self.lanes.get_mut(lane)?.pop_front()?;
-        self.release(lane, &request);
+    pub(in crate::store) fn pop(&mut self, group: &ParkingKey) -> Option<Request> {
+        let (_, request) = self.groups.get_mut(group)?.pop_front()?;
+        self.release(group, &request);
         Some(request)
     }
 
@@ -111,28 +111,28 @@ impl ParkedRequests {
         let own = self.bytes_by_queue.get(&queue).map_or(0, |bytes| bytes + memory(request));
         let (largest, _) =
             self.bytes_by_queue.iter().filter(|(_, bytes)| **bytes > own).max_by_key(|(_, bytes)| **bytes)?;
-        let lanes = self.lanes.iter_mut().filter(|(lane, _)| lane.1 == *largest);
-        let (&lane, requests) = lanes.max_by_key(|(_, requests)| requests.back().map(|(number, _)| *number))?;
+        let groups = self.groups.iter_mut().filter(|(group, _)| group.1 == *largest);
+        let (&group, requests) = groups.max_by_key(|(_, requests)| requests.back().map(|(number, _)| *number))?;
         let (_, evicted) = requests.pop_back()?;
-        self.release(&lane, &evicted);
+        self.release(&group, &evicted);
         Some(evicted)
     }
 
-    fn release(&mut self, lane: &ParkingKey, request: &Request) {
-        if self.front(lane).is_none() {
-            self.lanes.remove(lane);
+    fn release(&mut self, group: &ParkingKey, request: &Request) {
+        if self.front(group).is_none() {
+            self.groups.remove(group);
         }
         self.bytes -= memory(request);
-        if let Some(bytes) = self.bytes_by_queue.get_mut(&lane.1) {
+        if let Some(bytes) = self.bytes_by_queue.get_mut(&group.1) {
             *bytes -= memory(request);
             if *bytes == 0 {
-                self.bytes_by_queue.remove(&lane.1);
+                self.bytes_by_queue.remove(&group.1);
             }
         }
     }
 
     pub(in crate::store) fn take_all(&mut self) -> Vec<Request> {
-        std::mem::take(self).lanes.into_values().flatten().map(|(_, request)| request).collect()
+        std::mem::take(self).groups.into_values().flatten().map(|(_, request)| request).collect()
     }
 }
 
@@ -143,7 +143,7 @@ fn memory(request: &Request) -> u64 {
 impl fmt::Debug for ParkedRequests {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ParkedRequests")
-            .field("lanes", &self.lanes.len())
+            .field("lanes", &self.groups.len())
             .field("bytes", &self.bytes)
             .finish_non_exhaustive()
     }

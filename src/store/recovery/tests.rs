@@ -11,6 +11,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
+use crate::harness::moves::Moves;
 use crate::store::{
     DeliveryRecord, Enqueued, NewDelivery, NewMessage, Position, ProtectedRow, QueueId, SetAside, Store, StoreOptions,
     StoredMessage,

@@ -42,15 +42,15 @@ impl Writer<'_> {
     pub(super) fn dispatch(&mut self, batch: Vec<Request>) -> Vec<Request> {
         let mut next = NextTransaction { requests: Vec::with_capacity(batch.len()), ..NextTransaction::default() };
         let mut has_moved = !batch.is_empty();
-        for lane in self.writer_state.parked.lanes() {
-            while let Some(request) = self.writer_state.parked.front(&lane) {
+        for group in self.writer_state.parked.groups() {
+            while let Some(request) = self.writer_state.parked.front(&group) {
                 let way = self.writer_state.way(self.shared, request, &next.round);
                 let is_given_up = request.stream().is_some_and(Stream::is_over);
                 if way == ExecutionPath::Reserve || way == ExecutionPath::Wait && !is_given_up {
                     next.note_block(request, way);
                     break;
                 }
-                let Some(request) = self.writer_state.parked.pop(&lane) else { break };
+                let Some(request) = self.writer_state.parked.pop(&group) else { break };
                 has_moved = true;
                 self.go(way, request, &mut next);
             }
@@ -59,13 +59,13 @@ impl Writer<'_> {
             let way = self.writer_state.way(self.shared, &request, &next.round);
             let waits = matches!(way, ExecutionPath::Reserve | ExecutionPath::Wait)
                 || self.writer_state.is_behind_parked(&request);
-            let Some(lane) = self.writer_state.lane_of(&request).filter(|_| waits) else {
+            let Some(group) = self.writer_state.lane_of(&request).filter(|_| waits) else {
                 self.go(way, request, &mut next);
                 continue;
             };
             next.note_block(&request, way);
             while way != ExecutionPath::Reserve
-                && let Some(evicted) = self.writer_state.parked.evict_for(lane.1, &request)
+                && let Some(evicted) = self.writer_state.parked.evict_for(group.1, &request)
             {
                 self.go(ExecutionPath::Wait, evicted, &mut next);
             }
@@ -74,7 +74,7 @@ impl Writer<'_> {
             if way != ExecutionPath::Reserve && self.writer_state.parked.is_full() {
                 self.go(ExecutionPath::Wait, request, &mut next);
             } else {
-                self.writer_state.parked.push(lane, request);
+                self.writer_state.parked.push(group, request);
             }
         }
         if !next.blocks.is_empty() {

@@ -58,7 +58,10 @@ async fn send_encrypts_the_body_on_the_wire() {
     assert!(send(&setup, &["--label", "rc4", "--encrypt", &encrypt("rc4")]).status.success());
     let arrived = setup.arrived(1).await;
     assert_eq!(arrived[0].headers.get("msmq-label"), Some(&Value::Text("rc4".to_owned())));
-    assert_eq!(setup.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].rejected_messages, 2);
+    assert_eq!(
+        setup.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0].rejected_messages,
+        2
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use mqbridge::bridge::{BridgeParts, Credentials, ReloadInput};
-use mqbridge::directory::file::FileDirectory;
-use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureVersion};
+use mqbridge::internals::bridge::{BridgeParts, Credentials, ReloadInput};
+use mqbridge::internals::directory::file::FileDirectory;
+use mqbridge::internals::security::{
+    Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureVersion,
+};
 use msmq::wire::{Guid, UserMessage};
 use test_support::machine::FakeQueueManager;
 
@@ -279,7 +281,7 @@ async fn start(setup: &Setup) -> ControlledBridge {
 async fn reload(setup: &Setup, bridge: &ControlledBridge, name: &str, route: &str) {
     setup.write(&format!("routes/{name}.toml"), route);
     let config = bridge::config(setup.path());
-    let reloader = bridge.running.bridge.refit();
+    let reloader = bridge.running.bridge.reloader();
     let input = ReloadInput { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
     reloader.carry_out(reloader.plan(input).await.unwrap()).await.unwrap();
 }

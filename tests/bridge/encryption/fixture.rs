@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use connector_api::memory::MemoryBroker;
 use connector_api::{Address, IncomingMessage, Message};
-use mqbridge::bridge::{Bridge, BridgeParts, Credentials};
-use mqbridge::security::Certificate;
+use mqbridge::internals::bridge::{Bridge, BridgeParts, Credentials};
+use mqbridge::internals::security::Certificate;
 use msmq::wire::{Guid, UserMessage};
 use test_support::machine::FakeQueueManager;
 
@@ -80,7 +80,7 @@ impl KeyedBridge {
     /// Waits until the outgoing queues hold `count` messages.
     pub(crate) async fn wait_for_stored(&self, count: u64) {
         until("stored", || {
-            let report = self.bridge.view().status(mqbridge::bridge::Audience::Operator);
+            let report = self.bridge.view().status(mqbridge::internals::bridge::Audience::Operator);
             report.outgoing.iter().map(|queue| queue.queue_messages).sum::<u64>() >= count
         })
         .await;
@@ -88,7 +88,7 @@ impl KeyedBridge {
 
     /// Returns the route's state and failure reason.
     pub(crate) fn state(&self) -> (String, String) {
-        let report = self.bridge.view().status(mqbridge::bridge::Audience::Operator);
+        let report = self.bridge.view().status(mqbridge::internals::bridge::Audience::Operator);
         let from_amqp = report.return_routes.into_iter().map(|route| (route.state, route.reason));
         let routes = report.routes.into_iter().map(|route| (route.state, route.reason)).chain(from_amqp);
         routes.map(|(state, reason)| (state, reason.unwrap_or_default())).next().unwrap()

@@ -4,7 +4,7 @@ use std::fs;
 
 use bytes::Bytes;
 use connector_api::{Address, IncomingMessage, Value};
-use mqbridge::security::{BadJwe, DecryptedJwe, Jwe, Keyring, PrivateKey, PublicKey, ReceivedJwe};
+use mqbridge::internals::security::{BadJwe, DecryptedJwe, Jwe, Keyring, PrivateKey, PublicKey, ReceivedJwe};
 use proptest::prelude::*;
 use test_support::wait::rejections;
 
@@ -20,7 +20,10 @@ fn fixture(name: &str) -> String {
 }
 
 fn open(text: &str, keyring: &Keyring) -> Result<Option<DecryptedJwe>, BadJwe> {
-    ReceivedJwe::read(text.as_bytes()).expect("a JWE").open(keyring, &mut rand::rng())
+    ReceivedJwe::read(text.as_bytes())
+        .expect("a JWE")
+        .open(keyring, PublicKey::MIN_JWE_BITS, &mut rand::rng())
+        .map(|it| it.map(|(jwe, _)| jwe))
 }
 
 /// Returns a JWE for the bridge with a replaced header, which no longer matches the authentication tag.
@@ -102,7 +105,7 @@ proptest! {
         let header = base64url(br#"{"alg":"RSA-OAEP","enc":"A128CBC-HS256"}"#);
         for text in [format!("{header}.{}", parts.join(".")), json] {
             if let Some(jwe) = ReceivedJwe::read(text.as_bytes()) {
-                prop_assert_eq!(jwe.open(&keyring(), &mut rand::rng()), Ok(None));
+                prop_assert_eq!(jwe.open(&keyring(), PublicKey::MIN_JWE_BITS, &mut rand::rng()), Ok(None));
             }
         }
     }
@@ -175,7 +178,8 @@ async fn a_jwe_is_reencrypted_for_the_destination_machine() {
     setup.machine.switch_on().await;
     let message = setup.machine.wait_for(1).await.pop().unwrap();
     let theirs = Keyring::new(&key("qm-other-1024"));
-    let body = mqbridge::security::ClearBody::open(&message, &theirs, &any_cipher(), &mut rand::rng()).unwrap();
+    let body =
+        mqbridge::internals::security::ClearBody::open(&message, &theirs, &any_cipher(), &mut rand::rng()).unwrap();
     assert_eq!(body.plaintext(), SECRET);
 }
 

@@ -1,9 +1,9 @@
 //! Routes to MSMQ that sign and encrypt.
 
 use bytes::Bytes;
-use mqbridge::bridge::{Credentials, Selector};
-use mqbridge::security::{
-    Authenticity, Certificate, Cipher, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, Provider, SenderIdentity,
+use mqbridge::internals::bridge::{Credentials, Selector};
+use mqbridge::internals::security::{
+    Authenticity, Certificate, Cipher, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, Provider,
     SignatureVersion,
 };
 use msmq::wire::{SenderId, UserMessage};
@@ -15,7 +15,7 @@ use super::{eventually, pass, until};
 use crate::harness::flaky_directory::Outage;
 use crate::harness::orders_route::replay;
 use crate::harness::queue_admin::MoveRequest;
-use crate::harness::vectors::{ANY_HASH, any_cipher, key, keyring};
+use crate::harness::vectors::{ANY_HASH, any_cipher, key, keyring, sender_identity};
 
 const SECRET: &str = "CANARY-91c4: nobody but the receiver reads this";
 const HERE: &str = r"DIRECT=OS:win-a\private$\q";
@@ -38,7 +38,7 @@ fn assert_signed_by_the_bridge(setup: &KeyedBridge, message: &UserMessage) {
     let proof = authenticity.proof().expect("signed");
     assert_eq!((proof.version(), proof.hash()), (SignatureVersion::V2, HashAlgorithm::Sha512));
     let registered = [setup.credentials.certificate.der().clone()];
-    let owner = SenderIdentity::of(message, &authenticity, |sender| {
+    let owner = sender_identity(message, &authenticity, |sender| {
         assert_eq!(*sender, SenderId::QueueManager(KeyedBridge::own()));
         DirectoryAnswer::Certificates(&registered)
     });
@@ -190,7 +190,7 @@ async fn no_plaintext_is_sent_when_the_machine_has_no_key() {
         setup.wait_for_failure(missing).await;
         assert!(!contains(&setup.disk(), &SECRET[..12]), "{destination} {keys}");
         assert!(
-            setup.bridge.view().status(mqbridge::bridge::Audience::Operator).outgoing.is_empty(),
+            setup.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).outgoing.is_empty(),
             "{destination} {keys}"
         );
         let KeyedBridge { bridge, system, .. } = setup;
@@ -209,7 +209,11 @@ async fn a_route_resumes_when_the_key_becomes_available() {
     setup.wait_for_failure("machine win-a has no key").await;
     // The route retries repeatedly but logs the failure once.
     until("tries", || {
-        setup.bridge.view().status(mqbridge::bridge::Audience::Operator).return_routes[0].metrics.reading.held >= 3
+        setup.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).return_routes[0]
+            .metrics
+            .reading
+            .held
+            >= 3
     })
     .await;
     assert_eq!(thread_log::take_lines(r#"event="route_failing""#).len(), 1);

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, IncomingMessage, Message};
-use mqbridge::bridge::Record;
-use mqbridge::security::Jwe;
+use mqbridge::internals::bridge::Record;
+use mqbridge::internals::security::Jwe;
 use msmq::wire::{FormatName, Guid, QueueField};
 use test_support::machine::FakeQueueManager;
 use test_support::queued_packet::{QueueForm, stored};

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use connector_api::{Address, Body, Message, Value};
-use mqbridge::security::{
-    Authenticity, BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, Provider, SignatureVersion,
+use mqbridge::internals::security::{
+    Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureVersion,
 };
 use msmq::wire::{SecurityHeader, SecurityItem, UserMessage};
 use test_support::thread_log;
@@ -12,7 +12,7 @@ use super::fixture::{ALL_KEYS, KeyedBridge};
 use super::{eventually, until};
 use crate::harness::flaky_directory::Outage;
 use crate::harness::queue_admin::MoveRequest;
-use crate::harness::vectors::{ANY_HASH, any_cipher, key, keyring, message, sign};
+use crate::harness::vectors::{ANY_HASH, any_cipher, decrypt_jwe, key, keyring, message, sign};
 
 const SECRET: &[u8] = b"CANARY-5d20: nobody but the receiver reads this";
 
@@ -107,7 +107,7 @@ async fn bodies_are_reencrypted_as_jwe() {
         assert!(!is_readable(arrived));
         assert_eq!(number(arrived, "msmq-body-type"), 8, "of what is inside");
         let text = std::str::from_utf8(arrived.body.bytes()).unwrap();
-        assert_eq!(Jwe::open(text, [&key("qm-other-1024")], &mut rand::rng()).unwrap(), expected);
+        assert_eq!(decrypt_jwe(text, &key("qm-other-1024")), expected);
         assert!(arrived.headers.get("msmq-dest-symm-key").is_none());
     }
 }
@@ -131,7 +131,7 @@ async fn a_message_for_a_retired_key_is_set_aside_and_decrypted_once_the_key_is_
     setup.system.disconnect("the test says so");
     setup.send(&[signed_and_encrypted(1), to_the_bridge(SECRET, 2)]).await;
     until("both wait", || {
-        setup.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].queue_messages == 2
+        setup.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0].queue_messages == 2
     })
     .await;
     setup.bridge.keys().replace(Keyring::new(&key("qm-other-1024")), None);
@@ -200,7 +200,7 @@ async fn a_receiver_without_a_key_is_named_as_the_reason() {
         let orders = Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() };
         assert_eq!(setup.system.take(&orders), []);
         assert_eq!(
-            setup.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].queue_messages,
+            setup.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0].queue_messages,
             2,
             "{reason}"
         );
@@ -226,7 +226,7 @@ async fn a_body_is_converted_after_signature_verification_and_before_reencryptio
         assert_eq!((arrived.headers.get("msmq-signature"), arrived.headers.get("msmq-body-type")), (None, None));
         if form == "jwe" {
             let text = std::str::from_utf8(arrived.body.bytes()).unwrap();
-            assert_eq!(Jwe::open(text, [&receiver], &mut rand::rng()).unwrap(), b"\"hi\"".as_slice());
+            assert_eq!(decrypt_jwe(text, &receiver), b"\"hi\"".as_slice());
         } else {
             let mut message = sent.clone();
             message.properties.set_body(arrived.body.bytes().clone(), 0);

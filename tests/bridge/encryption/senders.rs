@@ -1,6 +1,6 @@
 //! Both security modes check the sender in the same way. They differ only in who verifies the signature.
 
-use mqbridge::security::SignatureForm;
+use mqbridge::internals::security::SignatureForm;
 use msmq::wire::UserMessage;
 
 use self::Certificate::{Foreign, Missing, Valid, Withdrawn};

@@ -1,7 +1,7 @@
 //! The sender, version and order of the messages that a route signs.
 
 use connector_api::Value;
-use mqbridge::security::{Authenticity, BadSignature, ClearBody, SignatureVersion, VerifiedSignature};
+use mqbridge::internals::security::{Authenticity, BadSignature, ClearBody, SignatureVersion, VerifiedSignature};
 use msmq::wire::{Guid, SecurityItem, SenderId, UserMessage};
 
 use super::fixture::{KeyedBridge, QUEUE, route_out};

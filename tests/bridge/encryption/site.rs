@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use connector_api::{Message, Value};
-use mqbridge::bridge::BridgeParts;
-use mqbridge::directory::Directory;
-use mqbridge::directory::file::FileDirectory;
-use mqbridge::security::{BodyEncryptionKey, Cipher, Keyring, Provider};
+use mqbridge::internals::bridge::BridgeParts;
+use mqbridge::internals::directory::Directory;
+use mqbridge::internals::directory::file::FileDirectory;
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, Keyring, Provider};
 use msmq::wire::UserMessage;
 
 use super::eventually;

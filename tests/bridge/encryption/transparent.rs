@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use connector_api::{Headers, IncomingMessage, Value};
-use mqbridge::security::SignatureVersion::{V1, V2};
-use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider};
+use mqbridge::internals::security::SignatureVersion::{V1, V2};
+use mqbridge::internals::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider};
 use msmq::wire::{DeliveryMode, FormatName, Guid, QueueField, SecurityItem, UserHeader, UserMessage};
 use test_support::thread_log;
 
@@ -163,7 +163,7 @@ async fn invalid_security_headers_are_refused() {
         setup
             .bridge
             .view()
-            .status(mqbridge::bridge::Audience::Operator)
+            .status(mqbridge::internals::bridge::Audience::Operator)
             .outgoing
             .iter()
             .map(|queue| queue.queue_messages)

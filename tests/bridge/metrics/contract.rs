@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use mqbridge::bridge::RefusalCode;
+use mqbridge::internals::bridge::RefusalCode;
 use test_support::machine::FakeQueueManager;
 
 use crate::harness::metrics::{HttpEndpoint, ScrapedMetrics, expressions_of_dashboard};

@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use connector_api::IncomingMessage;
 use jiff::Timestamp;
-use mqbridge::admin::client::ask_status;
-use mqbridge::admin::page::{Hosts, Page, PageOptions};
-use mqbridge::admin::socket::{ControlHandler, ControlSocket};
-use mqbridge::bridge::{Disclosure, OutgoingStatus};
-use mqbridge::commands::configuration::ConfigArgs;
-use mqbridge::commands::status::{self, StatusArgs};
-use mqbridge::commands::{CommandContext, Exit};
-use mqbridge::telemetry::log;
+use mqbridge::internals::admin::client::ask_status;
+use mqbridge::internals::admin::page::{Hosts, Page, PageOptions};
+use mqbridge::internals::admin::socket::{ControlHandler, ControlSocket};
+use mqbridge::internals::bridge::{Disclosure, OutgoingStatus};
+use mqbridge::internals::commands::configuration::ConfigArgs;
+use mqbridge::internals::commands::status::{self, StatusArgs};
+use mqbridge::internals::commands::{CommandContext, Exit};
+use mqbridge::internals::telemetry::line::Layout;
+use mqbridge::internals::telemetry::log;
 use msmq::net::{Clock, StopSwitch};
 use msmq::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField, UserMessage,
@@ -49,10 +50,10 @@ impl MonitoredBridge {
         let bridge = setup.start().await;
         let (view, config) = (bridge.bridge.view(), crate::harness::bridge::config(setup.path()));
         std::fs::create_dir_all(&config.queue_manager.state_dir).unwrap();
-        let (_, log) = log::layer(&config.log, &[], NullLogSink, Timestamp::now);
-        let desk = ControlHandler::new(Arc::clone(&view), tokio::sync::mpsc::channel(1).0, log);
+        let (_, log) = log::layer(config.log, &[], Layout::Plain, NullLogSink, Timestamp::now);
+        let handler = ControlHandler::new(Arc::clone(&view), tokio::sync::mpsc::channel(1).0, log);
         let (switch, stop) = StopSwitch::new();
-        tokio::spawn(ControlSocket::bind(&config.admin.socket).unwrap().run(desk, stop));
+        tokio::spawn(ControlSocket::bind(&config.admin.socket).unwrap().run(handler, stop));
         let options = PageOptions { disclosure: Disclosure::Nothing, hosts: Hosts::new(config.queue_manager, vec![]) };
         let served = HttpEndpoint::with_page(&bridge, Some(Arc::new(Page::new(view, Clock::start(), options)))).await;
         until("it is ready", || bridge.report().ready).await;
@@ -62,9 +63,9 @@ impl MonitoredBridge {
     async fn command(&self, json: bool) -> String {
         let config = ConfigArgs { config: self.setup.path().join("mqbridge.toml") };
         let (mut out, mut err) = (Vec::new(), Vec::new());
-        let mut surroundings =
+        let mut route_context =
             CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: Timestamp::now() };
-        let exit = status::run(&StatusArgs { config, json, keys: false }, &mut surroundings).await;
+        let exit = status::run(&StatusArgs { config, json, keys: false }, &mut route_context).await;
         assert_eq!(exit, Exit::Done, "{}", String::from_utf8_lossy(&err));
         String::from_utf8(out).unwrap()
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use connector_api::Address;
 use connector_api::memory::PublishResponse;
-use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
+use mqbridge::internals::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 use msmq::net::Clock;
 use msmq::wire::{Guid, SecurityItem};
 use test_support::machine::FakeQueueManager;
@@ -133,8 +133,8 @@ async fn undelivered_messages_are_counted_by_outcome() {
     send(bridge.address, &[message("orders", 2)]).await;
     let series = r#"mqbridge_returned_messages_total{route="in"}"#;
     super::eventually("it comes back", || {
-        let figures = bridge.bridge.view().status(mqbridge::bridge::Audience::Operator);
-        (figures.routes[0].metrics.reading.returned > 0).then_some(())
+        let stats = bridge.bridge.view().status(mqbridge::internals::bridge::Audience::Operator);
+        (stats.routes[0].metrics.reading.returned > 0).then_some(())
     })
     .await;
     let metrics = served.wait_for(&[(r#"mqbridge_route_ready{route="in"}"#, 0.0), ("mqbridge_ready", 0.0)]).await;
@@ -212,8 +212,8 @@ async fn a_blocked_or_disconnected_connector_is_reported_with_its_backlog() {
         ])
         .await;
     super::eventually("a second passes", || {
-        let figures = bridge.bridge.view().status(mqbridge::bridge::Audience::Operator);
-        figures.metrics.queues.iter().any(|queue| queue.name == r"private$\orders" && queue.oldest >= 1).then_some(())
+        let stats = bridge.bridge.view().status(mqbridge::internals::bridge::Audience::Operator);
+        stats.metrics.queues.iter().any(|queue| queue.name == r"private$\orders" && queue.oldest >= 1).then_some(())
     })
     .await;
     assert!(served.scrape().await.of(r#"mqbridge_queue_oldest_seconds{queue="private$\\orders"}"#) >= 1.0);
@@ -261,8 +261,8 @@ async fn out_of_order_messages_and_pending_acknowledgments_are_counted() {
     served.wait_for(&[(r#"mqbridge_sessions{role="acceptor"}"#, 0.0)]).await;
     setup.system.unblock();
     let owed = super::eventually("the machine is owed what became of them", || {
-        let figures = bridge.bridge.view().status(mqbridge::bridge::Audience::Operator);
-        (figures.final_acks_owed > 0).then_some(figures.final_acks_owed)
+        let stats = bridge.bridge.view().status(mqbridge::internals::bridge::Audience::Operator);
+        (stats.final_acks_owed > 0).then_some(stats.final_acks_owed)
     })
     .await;
     assert!(served.scrape().await.of("mqbridge_final_acks_owed") >= owed as f64);
@@ -354,7 +354,7 @@ async fn malformed_packets_duplicate_guids_and_clock_skew_are_reported() {
     send(bridge.address, &[ahead]).await;
     send(bridge.address, &[behind]).await;
     super::eventually("both are seen", || {
-        let skew = bridge.bridge.view().status(mqbridge::bridge::Audience::Operator).metrics.skew;
+        let skew = bridge.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).metrics.skew;
         (skew.ahead > 3900 && skew.behind >= 7000).then_some(())
     })
     .await;
@@ -438,7 +438,7 @@ async fn a_broker_outage_affects_readiness_but_not_liveness() {
         "{:?}",
         report.not_ready
     );
-    let status = mqbridge::commands::status::render(report);
+    let status = mqbridge::internals::commands::status::render(report);
     assert!(status.contains("\nnot ready: route in: connector memory is not connected\n"), "{status}");
     assert!(served.ask("/livez").await.0.starts_with("HTTP/1.1 200 "));
 }

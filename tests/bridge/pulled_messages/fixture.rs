@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 use connector_api::{Message, Value};
-use mqbridge::bridge::Record;
+use mqbridge::internals::bridge::Record;
 use msmq::net::Clock;
 use test_support::queued_packet::{QueueForm, stored};
 use test_support::wait::eventually;

@@ -2,7 +2,6 @@
 
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, IncomingMessage, Value};
-use mqbridge::security::Jwe;
 use msmq::wire::{MAX_PACKET_SIZE, MessageId};
 use test_support::machine::FakeQueueManager;
 use test_support::packets::guid;
@@ -13,7 +12,7 @@ use super::fixture::{ARRIVED, DEAD_LETTERS, ORIGIN, PLAIN, PULL, PullSetup, flag
 use crate::harness::bridge::arrived as published;
 use crate::harness::orders_route::{arrived, route};
 use crate::harness::setup::{self, incoming};
-use crate::harness::vectors::key;
+use crate::harness::vectors::{decrypt_jwe, key};
 
 fn text(text: &str) -> Value {
     Value::Text(text.to_owned())
@@ -106,7 +105,7 @@ async fn bodies_are_resealed() {
     put(&running, PULL, [order(1).decrypted().build()]).await;
     let message = published(&setup.system, 1).await.remove(0);
     let jwe = std::str::from_utf8(message.body.bytes()).unwrap();
-    assert_eq!(Jwe::open(jwe, [&consumer], &mut rand::rng()).unwrap(), b"body 1".as_slice());
+    assert_eq!(decrypt_jwe(jwe, &consumer), b"body 1".as_slice());
     running.bridge.stop().await.unwrap();
 }
 

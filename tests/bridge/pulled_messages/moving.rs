@@ -1,6 +1,6 @@
 //! Moving, exporting and importing pulled messages.
 
-use mqbridge::bridge::{OperationCounts, Record};
+use mqbridge::internals::bridge::{OperationCounts, Record};
 use test_support::machine::FakeQueueManager;
 
 use super::fixture::{DEAD_LETTERS, PLAIN, PULL, PULL_FAILED, PullSetup, flag, order, put, record, truncated};

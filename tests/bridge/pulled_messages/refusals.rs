@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use connector_api::{Address, Value};
-use mqbridge::bridge::Disclosure;
+use mqbridge::internals::bridge::Disclosure;
 use test_support::queued_packet::QueueForm;
 use test_support::thread_log;
 use test_support::wait::until;

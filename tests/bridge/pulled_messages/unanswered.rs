@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use connector_api::memory::PublishResponse;
-use mqbridge::bridge::Record;
+use mqbridge::internals::bridge::Record;
 use test_support::machine::FakeQueueManager;
 use test_support::queued_packet::QueueForm;
 

@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::time::Duration;
 
-use mqbridge::bridge::Readiness;
+use mqbridge::internals::bridge::Readiness;
 use test_support::remote_read::{CallKind, Fault, Rights};
 use test_support::thread_log;
 use test_support::wait::{pass, until};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::os::unix::fs::PermissionsExt;
 
-use mqbridge::bridge::{Readiness, ReloadInput};
+use mqbridge::internals::bridge::{Readiness, ReloadInput};
 use test_support::remote_read::RemoteReadServer;
 use test_support::wait::{eventually, until};
 
@@ -82,7 +82,7 @@ pub(super) async fn ready(running: &RunningBridge) {
 }
 
 pub(super) async fn reload(setup: &Setup, running: &RunningBridge) {
-    let (config, reloader) = (crate::harness::bridge::config(setup.path()), running.bridge.refit());
+    let (config, reloader) = (crate::harness::bridge::config(setup.path()), running.bridge.reloader());
     let input = ReloadInput { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
     reloader.carry_out(reloader.plan(input).await.unwrap()).await.unwrap();
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use connector_api::memory::PublishResponse;
-use mqbridge::store::{Store, StoreOptions};
+use mqbridge::internals::store::{Store, StoreOptions};
 use test_support::remote_read::{Ack, Request};
 use test_support::thread_log;
 use test_support::wait::{pass, until};

@@ -59,7 +59,7 @@ async fn a_slow_purge_of_messages_that_are_withdrawn_meanwhile_counts_each_once(
         .bridge
         .view()
         .internal()
-        .begin_purge(&site.outgoing(route), mqbridge::bridge::Selector::default())
+        .begin_purge(&site.outgoing(route), mqbridge::internals::bridge::Selector::default())
         .unwrap();
     site.model.purged.extend(site.numbers_in(&site.outgoing(route)));
     let mut step = Box::pin(purge.step());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mqbridge::bridge::Record;
+use mqbridge::internals::bridge::Record;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 

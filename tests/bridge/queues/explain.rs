@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use connector_api::Value;
-use mqbridge::bridge::{
+use mqbridge::internals::bridge::{
     Example, ExampleDelivery, ExampleEncryption, ExampleOutcome, ExplainedProperty, Explainer, FIRST_PRIVATE_ID,
     NameExplanation, Verdict,
 };
-use mqbridge::directory::file::FileDirectory;
-use mqbridge::store::queues_in;
+use mqbridge::internals::directory::file::FileDirectory;
+use mqbridge::internals::store::queues_in;
 use msmq::net::Clock;
 use msmq::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, TransactionHeader, UserKind,
@@ -48,7 +48,7 @@ fn setup() -> Setup {
 }
 
 async fn explainer(setup: &Setup, numbers: &BTreeMap<String, u32>) -> Explainer {
-    let config = mqbridge::config::load(&setup.path().join("mqbridge.toml"), |_| None).unwrap();
+    let config = mqbridge::internals::config::load(&setup.path().join("mqbridge.toml"), |_| None).unwrap();
     let directory = FileDirectory::open(&setup.path().join("directory.toml"), &|_| None).unwrap().0;
     let stored = serde_json::from_value(serde_json::json!({ "numbers": numbers, "records": {} })).unwrap();
     Explainer::new(config, setup.guid, &stored, Some(Arc::new(directory)), Clock::start()).await.unwrap()

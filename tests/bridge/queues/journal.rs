@@ -1,8 +1,8 @@
 //! Journal copies of forwarded messages.
 
 use connector_api::memory::PublishResponse;
-use mqbridge::bridge::BridgeParts;
-use mqbridge::security::{BodyEncryptionKey, Cipher, Provider};
+use mqbridge::internals::bridge::BridgeParts;
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, Provider};
 use msmq::wire::{Guid, MessageClass, QueueField, UserMessage, WideText};
 use test_support::body_encoders;
 use test_support::machine::FakeQueueManager;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use connector_api::Value;
-use mqbridge::bridge::{BridgeParts, Record};
-use mqbridge::security::SignatureVersion;
+use mqbridge::internals::bridge::{BridgeParts, Record};
+use mqbridge::internals::security::SignatureVersion;
 use msmq::wire::UserMessage;
 
 use crate::harness::bridge;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use connector_api::memory::PublishResponse;
-use mqbridge::bridge::QueueError;
+use mqbridge::internals::bridge::QueueError;
 use msmq::wire::{Frame, UserMessage};
 use test_support::machine::FakeQueueManager;
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use connector_api::memory::PublishResponse;
-use mqbridge::bridge::Readiness;
-use mqbridge::store::{Store, StoreOptions};
+use mqbridge::internals::bridge::Readiness;
+use mqbridge::internals::store::{Store, StoreOptions};
 use msmq::wire::{Guid, MessageClass, UserMessage};
 use test_support::machine::FakeQueueManager;
 

@@ -1,7 +1,7 @@
 //! Refused messages are kept, and a replay checks them again.
 
 use bytes::Bytes;
-use mqbridge::bridge::Selector;
+use mqbridge::internals::bridge::Selector;
 use msmq::wire::{MessageClass, UserHeader, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::transactional_sender::TransactionalSender;

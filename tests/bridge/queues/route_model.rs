@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use connector_api::Value;
-use mqbridge::bridge::RouteBalance;
+use mqbridge::internals::bridge::RouteBalance;
 use msmq::wire::MessageClass;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

@@ -1,7 +1,7 @@
 //! Unparsable packets. Without special handling their sender would resend them forever and block all later messages.
 
 use bytes::Bytes;
-use mqbridge::bridge::{BodyForm, Disclosure};
+use mqbridge::internals::bridge::{BodyForm, Disclosure};
 use msmq::net::{PeerLocation, SendRequest, SessionHandle};
 use msmq::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
 use test_support::transactional_sender::TransactionalSender;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use connector_api::memory::MemoryBroker;
 use connector_api::{Connector, Message};
-use mqbridge::bridge::{Bridge, BridgeParts, ReloadChanges, ReloadInput, RouteStatus};
-use mqbridge::config::{ActiveConfig, FileFingerprints, Problem};
-use mqbridge::store::Store;
+use mqbridge::internals::bridge::{Bridge, BridgeParts, ReloadChanges, ReloadInput, RouteStatus};
+use mqbridge::internals::config::{ActiveConfig, FileFingerprints, Problem};
+use mqbridge::internals::store::Store;
 use msmq::net::OutgoingSession;
 use msmq::session::SendToken;
 use test_support::wait::TIMEOUT;
@@ -100,10 +100,10 @@ impl RunningBridge {
         let others = next.config.connectors.keys().filter(|name| self.in_force.must_reconnect(&next, name));
         let connectors: BTreeMap<_, _> = others.map(|name| setup.connector(name)).collect();
         let routes: BTreeSet<_> = self.in_force.other_routes(&next).into_iter().map(str::to_owned).collect();
-        let refit = self.bridge.refit();
+        let reloader = self.bridge.reloader();
         let renewal = ReloadInput { config: &next.config, connectors, routes, directory: None };
-        let plan = refit.plan(renewal).await?;
-        let changes = refit.carry_out(plan).await.unwrap();
+        let plan = reloader.plan(renewal).await?;
+        let changes = reloader.carry_out(plan).await.unwrap();
         self.in_force.take_over(next);
         Ok(changes)
     }
@@ -111,7 +111,7 @@ impl RunningBridge {
     pub(crate) fn route(&self, name: &str) -> Option<RouteStatus> {
         self.bridge
             .view()
-            .status(mqbridge::bridge::Audience::Operator)
+            .status(mqbridge::internals::bridge::Audience::Operator)
             .routes
             .into_iter()
             .find(|route| route.name == name)
@@ -119,7 +119,7 @@ impl RunningBridge {
 
     /// Returns the peer address and received message count of each open session.
     pub(crate) fn sessions(&self) -> Vec<(String, u64)> {
-        let report = self.bridge.view().status(mqbridge::bridge::Audience::Operator);
+        let report = self.bridge.view().status(mqbridge::internals::bridge::Audience::Operator);
         report.sessions.into_iter().map(|session| (session.peer, session.received_messages)).collect()
     }
 }

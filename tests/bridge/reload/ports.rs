@@ -21,13 +21,15 @@ const CUT_OFF: &str = "none reaches its broker";
 
 async fn closed_because(running: &RunningBridge, why: &str) {
     let says_so = |it: &String| it.starts_with("the MSMQ ports are closed") && it.contains(why);
-    until(why, || running.bridge.view().status(mqbridge::bridge::Audience::Operator).not_ready.iter().any(says_so))
-        .await;
+    until(why, || {
+        running.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).not_ready.iter().any(says_so)
+    })
+    .await;
     assert!(!listens(running));
 }
 
 fn listens(running: &RunningBridge) -> bool {
-    running.bridge.view().status(mqbridge::bridge::Audience::Operator).queue_manager.listen
+    running.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).queue_manager.listen
         == [running.address.to_string()]
 }
 
@@ -60,8 +62,10 @@ async fn the_ports_close_during_a_broker_outage_and_reopen_once_they_are_free() 
     setup.system.reconnect();
     closed_because(&running, "cannot listen on").await;
     drop(other_program);
-    until("it is ready", || running.bridge.view().status(mqbridge::bridge::Audience::Operator).not_ready.is_empty())
-        .await;
+    until("it is ready", || {
+        running.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).not_ready.is_empty()
+    })
+    .await;
     assert!(answers_ping(ping, TIMEOUT).await);
     let packets = [(second, true), (sender::encoded(&sender::message("orders", 3)), true)];
     sender::send_all(&mut sender::connect(running.address).await.unwrap(), &packets).await.unwrap();

@@ -29,7 +29,7 @@ async fn messages_of_a_removed_route_wait_for_its_successor() {
     assert_eq!((queue().kind.as_str(), queue().messages), ("no-route", 10));
     // New messages are refused, as for any unknown queue.
     send(&mut dialed, "orders", 11..=12).await;
-    assert_eq!(running.bridge.view().status(mqbridge::bridge::Audience::Operator).rejected_without_route, 2);
+    assert_eq!(running.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).rejected_without_route, 2);
     setup.system.reconnect();
     setup.route("again", "orders", "", "");
     running.reload(&setup).await.unwrap();
@@ -55,7 +55,7 @@ async fn the_metrics_of_a_removed_route_end_once_its_queues_are_empty() {
     let queues = running
         .bridge
         .view()
-        .status(mqbridge::bridge::Audience::Operator)
+        .status(mqbridge::internals::bridge::Audience::Operator)
         .metrics
         .queues
         .into_iter()
@@ -174,7 +174,7 @@ async fn a_changed_connector_restarts_only_its_own_routes() {
     );
     send(&mut dialed, "two", 6..=10).await;
     until("they arrive", || setup.arrived("two").len() == 10).await;
-    until("it is ready", || running.bridge.view().readiness() == mqbridge::bridge::Readiness::Ready).await;
+    until("it is ready", || running.bridge.view().readiness() == mqbridge::internals::bridge::Readiness::Ready).await;
     assert_eq!(running.route("two").unwrap().received_messages, 10, "what was counted goes on");
     // A removed connector does not affect readiness.
     setup.process("", "");
@@ -184,7 +184,7 @@ async fn a_changed_connector_restarts_only_its_own_routes() {
     let connectors: Vec<_> = running
         .bridge
         .view()
-        .status(mqbridge::bridge::Audience::Operator)
+        .status(mqbridge::internals::bridge::Audience::Operator)
         .connectors
         .into_iter()
         .map(|one| one.name)
@@ -204,13 +204,13 @@ async fn metrics_follow_the_current_routes_and_connectors() {
     setup.route("two", "two", "", "connector = \"second\"");
     running.reload(&setup).await.unwrap();
     let view = running.bridge.view();
-    let figures = view.status(mqbridge::bridge::Audience::Operator);
-    let names: Vec<_> = figures.routes.iter().map(|route| route.name.as_str()).collect();
+    let stats = view.status(mqbridge::internals::bridge::Audience::Operator);
+    let names: Vec<_> = stats.routes.iter().map(|route| route.name.as_str()).collect();
     assert_eq!(names, ["one", "two"]);
-    let refused = figures.metrics.refusals.iter().filter(|(refusal, count)| refusal.route == "two" && **count == 0);
-    assert_eq!(refused.count(), mqbridge::bridge::RefusalCode::ALL.len());
+    let refused = stats.metrics.refusals.iter().filter(|(refusal, count)| refusal.route == "two" && **count == 0);
+    assert_eq!(refused.count(), mqbridge::internals::bridge::RefusalCode::ALL.len());
     let second = || {
-        view.status(mqbridge::bridge::Audience::Operator)
+        view.status(mqbridge::internals::bridge::Audience::Operator)
             .connectors
             .into_iter()
             .find(|connector| connector.name == "second")
@@ -227,10 +227,10 @@ async fn metrics_follow_the_current_routes_and_connectors() {
     setup.process("", "");
     setup.remove("two");
     running.reload(&setup).await.unwrap();
-    let figures = view.status(mqbridge::bridge::Audience::Operator);
-    assert_eq!(figures.routes.len(), 1);
-    assert!(figures.metrics.refusals.keys().all(|refusal| refusal.route != "two"));
-    assert!(figures.connectors.iter().all(|connector| connector.name == "memory"));
+    let stats = view.status(mqbridge::internals::bridge::Audience::Operator);
+    assert_eq!(stats.routes.len(), 1);
+    assert!(stats.metrics.refusals.keys().all(|refusal| refusal.route != "two"));
+    assert!(stats.connectors.iter().all(|connector| connector.name == "memory"));
     running.bridge.stop().await.unwrap();
 }
 

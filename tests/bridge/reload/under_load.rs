@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, Value};
-use mqbridge::store::Store;
+use mqbridge::internals::store::Store;
 use test_support::wait::{TIMEOUT, eventually, pass, until};
 use tokio::sync::oneshot;
 
@@ -202,7 +202,7 @@ async fn wait_for_in_flight(running: &RunningBridge, count: u32) {
 }
 
 fn in_flight(running: &RunningBridge) -> u32 {
-    let routes = running.bridge.view().status(mqbridge::bridge::Audience::Operator).routes;
+    let routes = running.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes;
     routes.iter().map(|route| u32::try_from(route.metrics.reading.in_flight).unwrap()).sum()
 }
 
@@ -295,16 +295,17 @@ async fn a_stop_during_reloads_loses_nothing() {
     let mut dialed = sender::connect(running.address).await.unwrap();
     send(&mut dialed, "orders", 1..=500).await;
     let RunningBridge { bridge, .. } = running;
-    let refit = bridge.refit();
+    let reloader = bridge.reloader();
     let (stopped, done) = (AtomicBool::new(false), &AtomicBool::new(false));
     let changing = async {
         for window in (1..=64).cycle() {
             setup.route("orders", "orders", "", &format!("max_in_flight = {window}"));
-            let config = mqbridge::config::load(&setup.path().join("mqbridge.toml"), |_| None).unwrap();
+            let config = mqbridge::internals::config::load(&setup.path().join("mqbridge.toml"), |_| None).unwrap();
             let (connectors, routes) = (BTreeMap::default(), BTreeSet::default());
-            let renewal = mqbridge::bridge::ReloadInput { config: &config, connectors, routes, directory: None };
-            let Ok(plan) = refit.plan(renewal).await else { break };
-            if refit.carry_out(plan).await.is_err() || done.load(Ordering::SeqCst) {
+            let renewal =
+                mqbridge::internals::bridge::ReloadInput { config: &config, connectors, routes, directory: None };
+            let Ok(plan) = reloader.plan(renewal).await else { break };
+            if reloader.carry_out(plan).await.is_err() || done.load(Ordering::SeqCst) {
                 stopped.store(true, Ordering::SeqCst);
                 break;
             }

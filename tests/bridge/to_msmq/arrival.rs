@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use connector_api::IncomingMessage;
-use mqbridge::admin::page::{Hosts, Page, PageOptions};
-use mqbridge::bridge::{Disclosure, Selector};
-use mqbridge::store::{Store, StoreOptions};
+use mqbridge::internals::admin::page::{Hosts, Page, PageOptions};
+use mqbridge::internals::bridge::{Disclosure, Selector};
+use mqbridge::internals::store::{Store, StoreOptions};
 use msmq::net::Clock;
 use msmq::wire::{AckRequest, Guid, MessageClass, MessageId, QueueField, UserMessage};
 use serde_json::Value;

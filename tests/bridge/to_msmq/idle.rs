@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mqbridge::store::{Medium, Store, StoreOptions};
+use mqbridge::internals::store::{Medium, Store, StoreOptions};
 use msmq::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserMessage};
 use test_support::machine::FakeQueueManager;
 

@@ -55,8 +55,12 @@ async fn deliveries_requeued_by_a_blocked_route_are_redelivered_in_order() {
     }
     until("the route is blocked", || bridge.report().return_routes[0].state == "failing").await;
     // Retries need the store's thread, which runs in real time, so count them.
-    let failures =
-        || bridge.bridge.view().status(mqbridge::bridge::Audience::Operator).return_routes[0].metrics.reading.held;
+    let failures = || {
+        bridge.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).return_routes[0]
+            .metrics
+            .reading
+            .held
+    };
     for seconds in 0.. {
         if seconds >= 30 && failures() >= 10 {
             break;

@@ -1,6 +1,6 @@
 //! An operator resends dead letters to their original destination.
 
-use mqbridge::bridge::OperationCounts;
+use mqbridge::internals::bridge::OperationCounts;
 use msmq::wire::{MessageClass, UserMessage};
 
 use super::acknowledgments::send_as;

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use clap::Parser;
-use mqbridge::commands::{Cli, Command, CommandContext, Exit};
+use mqbridge::internals::commands::{Cli, Command, CommandContext, Exit};
 use msmq::acks::final_ack;
 use msmq::net::Clock;
 use msmq::session::{Event, Outgoing, SendToken, Session, SessionSettings, Settled};
@@ -27,7 +27,7 @@ async fn send_to_port(port: u16, queue: &str, arguments: &str) -> (Exit, String)
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let mut world =
         CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: jiff::Timestamp::now() };
-    let exit = mqbridge::commands::send::run(*args, &mut world).await;
+    let exit = mqbridge::internals::commands::send::run(*args, &mut world).await;
     (exit, String::from_utf8([out, err].concat()).unwrap())
 }
 
@@ -112,7 +112,7 @@ async fn a_message_without_a_route_is_not_reported_as_a_success() {
         assert_eq!(exit, Exit::Done, "{text}");
         assert!(text.ends_with(" (stored or refused)\n") && text.lines().count() == 1, "{text}");
     }
-    let status = mqbridge::commands::status::render(bridge.report());
+    let status = mqbridge::internals::commands::status::render(bridge.report());
     assert!(status.contains("\n1 message matched no route\n"), "{status}");
 
     let (exit, text) = send(&bridge, "plain", "--wait-final --count 3 --delivery express").await;

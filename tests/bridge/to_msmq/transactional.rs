@@ -141,7 +141,7 @@ async fn unacknowledged_messages_are_resent_when_the_timer_expires() {
     until("the session acknowledgment has settled them", || setup.system.unsettled("out") == 0).await;
     assert_eq!(depths(&bridge), [3, 0, 0, 0], "the copies wait for the order acknowledgment");
     until("they are counted", || {
-        bridge.bridge.view().status(mqbridge::bridge::Audience::Operator).metrics.outward.resent == 4 * 3
+        bridge.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).metrics.outward.resent == 4 * 3
     })
     .await;
     let last = machine.inbox.messages().pop().unwrap();

@@ -1,7 +1,7 @@
 //! Deliveries that cannot be sent are kept, and messages to Windows are replayed to where their route now sends them.
 
 use connector_api::{IncomingMessage, Value};
-use mqbridge::bridge::Selector;
+use mqbridge::internals::bridge::Selector;
 use test_support::machine::FakeQueueManager;
 use test_support::wait::{rejections, until};
 

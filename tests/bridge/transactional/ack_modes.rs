@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use connector_api::Address;
 use connector_api::memory::PublishResponse;
-use mqbridge::bridge::ReloadInput;
-use mqbridge::store::Store;
+use mqbridge::internals::bridge::ReloadInput;
+use mqbridge::internals::store::Store;
 use msmq::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserKind};
 use test_support::machine::FakeQueueManager;
 use test_support::transactional_sender::TransactionalSender;
@@ -52,7 +52,10 @@ impl AckModeFixture {
             scene.sender.throw(&scene.sender.message(number - 1, number)).await;
         }
         let in_flight = || {
-            scene.running.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].metrics.reading.in_flight
+            scene.running.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0]
+                .metrics
+                .reading
+                .in_flight
         };
         until("they are published", || in_flight() == u64::from(messages)).await;
         scene
@@ -69,11 +72,11 @@ impl AckModeFixture {
     async fn reload(&self, route: Option<String>) {
         let file = self.setup.path().join("routes/orders.toml");
         std::fs::write(file, route.unwrap_or_else(|| inward("other", "other", ""))).unwrap();
-        let config = mqbridge::config::load(&self.setup.path().join("mqbridge.toml"), |_| None).unwrap();
+        let config = mqbridge::internals::config::load(&self.setup.path().join("mqbridge.toml"), |_| None).unwrap();
         let renewal =
             ReloadInput { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
-        let refit = self.running.bridge.refit();
-        refit.carry_out(refit.plan(renewal).await.unwrap()).await.unwrap();
+        let reloader = self.running.bridge.reloader();
+        reloader.carry_out(reloader.plan(renewal).await.unwrap()).await.unwrap();
     }
 }
 

@@ -368,7 +368,7 @@ impl ScenarioRun {
                     .bridge
                     .view()
                     .internal()
-                    .begin_purge(r"private$\orders", mqbridge::bridge::Selector::default())
+                    .begin_purge(r"private$\orders", mqbridge::internals::bridge::Selector::default())
                     .unwrap();
                 while purge.step().await.unwrap() {}
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mqbridge::bridge::ReloadInput;
+use mqbridge::internals::bridge::ReloadInput;
 use msmq::wire::Guid;
 use test_support::transactional_sender::TransactionalSender;
 
@@ -15,11 +15,11 @@ async fn rename(setup: &Setup, bridge: &RunningBridge, accept_as: &str) {
     let path = setup.path().join("mqbridge.toml");
     let text = std::fs::read_to_string(&path).unwrap();
     std::fs::write(&path, text.replace("accept_as = []", accept_as)).unwrap();
-    let config = mqbridge::config::load(&path, |_| None).unwrap();
+    let config = mqbridge::internals::config::load(&path, |_| None).unwrap();
     let renewal = ReloadInput { config: &config, connectors: BTreeMap::new(), routes: [].into(), directory: None };
-    let refit = bridge.bridge.refit();
-    let plan = refit.plan(renewal).await.unwrap();
-    refit.carry_out(plan).await.unwrap();
+    let reloader = bridge.bridge.reloader();
+    let plan = reloader.plan(renewal).await.unwrap();
+    reloader.carry_out(plan).await.unwrap();
 }
 
 /// A refusal would make the sender delete the message. Once the name is configured, the sender's resend is accepted.
@@ -39,7 +39,7 @@ async fn a_message_for_an_unknown_name_stays_with_its_sender_until_the_name_is_c
     sender.wait_for_order(50).await;
     sender.wait_for_finals(&read(50..=50)).await;
     assert_eq!((sender.ordered(), arrived(&setup)), (vec![50], numbers([50])));
-    let refused = bridge.bridge.view().status(mqbridge::bridge::Audience::Operator).rejected_without_route;
+    let refused = bridge.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).rejected_without_route;
     assert_eq!(refused, 3);
 
     rename(&setup, &bridge, "accept_as = [\"shop.corp.example\"]").await;

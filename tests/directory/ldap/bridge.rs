@@ -8,10 +8,10 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use connector_api::memory::MemoryBroker;
-use mqbridge::bridge::{Bridge, BridgeParts, Selector};
-use mqbridge::directory::cached::CachedDirectory;
-use mqbridge::directory::ldap::LdapDirectory;
-use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
+use mqbridge::internals::bridge::{Bridge, BridgeParts, Selector};
+use mqbridge::internals::directory::cached::CachedDirectory;
+use mqbridge::internals::directory::ldap::LdapDirectory;
+use mqbridge::internals::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 use msmq::net::{Clock, DialError};
 use msmq::wire::{
     DeliveryMode, FormatName, Guid, MessageId, QueueField, SecurityHeader, SecurityItem, Sid, UserMessage,
@@ -96,7 +96,7 @@ impl LdapBridge {
     /// Waits until the queues are empty and returns the number of accepted messages.
     pub(crate) async fn taken(&self) -> usize {
         let waiting = || {
-            let queues = self.bridge.view().status(mqbridge::bridge::Audience::Operator).queues;
+            let queues = self.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).queues;
             queues.iter().filter(|queue| queue.kind == "route").map(|queue| queue.messages).sum::<u64>()
         };
         until("nothing waits", || waiting() == 0).await;
@@ -161,7 +161,7 @@ async fn a_user_with_damaged_certificates_does_not_block_others() {
     // For unsigned messages the access check trusts the sender ID and does not read the certificates.
     setup.send_messages(&[message(1, &mallory), signed(2, &mallory), message(3, &alice())]).await.unwrap();
     assert_eq!(setup.taken().await, 2);
-    let report = setup.bridge.view().status(mqbridge::bridge::Audience::Operator);
+    let report = setup.bridge.view().status(mqbridge::internals::bridge::Audience::Operator);
     assert_eq!(report.routes.iter().map(|route| route.rejected_messages).collect::<Vec<_>>(), [1]);
     setup.bridge.stop().await.unwrap();
 }
@@ -176,8 +176,8 @@ async fn senders_are_authorized_by_the_domain_and_wait_while_it_is_down() {
         assert!(setup.send(number, &alice()).await.is_err(), "it was decided");
     }
     assert_eq!(setup.taken().await, 0);
-    let figures = || setup.bridge.view().status(mqbridge::bridge::Audience::Operator).directory.unwrap();
-    assert_eq!(figures().state, "unreachable");
+    let stats = || setup.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).directory.unwrap();
+    assert_eq!(stats().state, "unreachable");
     server.set_down(false);
     setup.forget().await;
     // Alice is authorized through a group in the queue's descriptor. This resends the first message.

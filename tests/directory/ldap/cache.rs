@@ -7,16 +7,18 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use mqbridge::directory::cached::{CacheCounts, CachedDirectory};
-use mqbridge::directory::{
-    Answer, CertificateDigest, Directory, Machine, PathName, PublicKeys, Queue, Unavailable, User,
+use mqbridge::internals::directory::cached::{CacheCounts, CachedDirectory};
+use mqbridge::internals::directory::{
+    AccountState, Answer, CacheMode, CertificateDigest, Directory, Machine, PathName, PublicKeys, Queue, Unavailable,
+    User, UserKey, UserQuery,
 };
 use msmq::net::Clock;
-use msmq::wire::{Guid, Sid};
+use msmq::wire::{Guid, SenderId, Sid};
 use tokio::time::{advance, sleep};
 
 use super::fake_domain::{alice, senders, win01};
 use crate::harness::domain_objects::path;
+use crate::harness::lookups::UserLookups;
 
 const LIFETIME: Duration = Duration::from_mins(20);
 
@@ -111,16 +113,17 @@ fn queue(path: PathName) -> Queue {
 }
 
 impl Directory for FakeDirectory {
-    fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
+    fn user<'a>(&'a self, query: &'a UserQuery, _: CacheMode) -> BoxFuture<'a, Answer<User>> {
+        let UserKey::Sid(sid) = &query.key else { return Box::pin(self.answer(user(&alice()))) };
         *self.of_user.lock().unwrap().entry(sid.clone()).or_default() += 1;
         Box::pin(self.answer(user(sid)))
     }
 
-    fn user_by_certificate(&self, _: CertificateDigest) -> BoxFuture<'_, Answer<User>> {
-        Box::pin(self.answer(user(&alice())))
+    fn account_state<'a>(&'a self, _: &'a SenderId, _: CacheMode) -> BoxFuture<'a, Answer<AccountState>> {
+        Box::pin(async { Ok(None) })
     }
 
-    fn machine_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {
+    fn machine_by_guid(&self, guid: Guid, _: CacheMode) -> BoxFuture<'_, Answer<Machine>> {
         Box::pin(self.answer(machine(guid)))
     }
 
@@ -132,7 +135,7 @@ impl Directory for FakeDirectory {
         Box::pin(self.answer(queue(path(r"win01\orders"))))
     }
 
-    fn queue_by_path<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>> {
+    fn queue_by_path<'a>(&'a self, path: &'a PathName, _: CacheMode) -> BoxFuture<'a, Answer<Queue>> {
         Box::pin(self.answer(queue(path.clone())))
     }
 }
@@ -258,13 +261,13 @@ async fn slow_sender_lookups_do_not_block_queue_lookups() {
         let (asker, digest) = (cached.clone(), CertificateDigest([number; 16]));
         tokio::spawn(async move { asker.user_by_certificate(digest).await });
         let (asker, stranger) = (cached.clone(), Guid::derived(Guid::NULL, &number.to_string()));
-        tokio::spawn(async move { asker.machine_by_guid(stranger).await });
+        tokio::spawn(async move { asker.machine_by_guid(stranger, CacheMode::Cached).await });
     }
     sleep(Duration::from_secs(1)).await;
     assert_eq!(behind.asked(), 16 + 8, "this much may be asked for senders at once");
     behind.set(LookupBehavior::Knows);
     let began = tokio::time::Instant::now();
-    assert!(cached.queue_by_path(&path(r"win01\orders")).await.unwrap().is_some());
+    assert!(cached.queue_by_path(&path(r"win01\orders"), CacheMode::Cached).await.unwrap().is_some());
     assert!(cached.queue_by_guid(win01()).await.unwrap().is_some());
     assert_eq!(began.elapsed(), Duration::ZERO);
 }
@@ -289,7 +292,7 @@ async fn users_and_machines_do_not_wait_for_each_other() {
         behind.set(LookupBehavior::Knows);
         let began = tokio::time::Instant::now();
         if is_about_users {
-            assert!(cached.machine_by_guid(win01()).await.unwrap().is_some());
+            assert!(cached.machine_by_guid(win01(), CacheMode::Cached).await.unwrap().is_some());
         } else {
             assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
         }
@@ -341,11 +344,11 @@ async fn refreshes_before_a_refusal_are_rate_limited() {
         let is_known = |mood| matches!(mood, LookupBehavior::Knows);
         assert_eq!(cached.user_by_sid(&alice()).await.unwrap().is_some(), is_known(before));
         // The entry is too recent to be refreshed.
-        assert_eq!(cached.user_by_sid_anew(&alice()).await.unwrap().is_some(), is_known(before));
+        assert_eq!(cached.fresh_user_by_sid(&alice()).await.unwrap().is_some(), is_known(before));
         assert_eq!(behind.asked(), 1);
         behind.set(after);
         advance(Duration::from_secs(31)).await;
-        assert_eq!(cached.user_by_sid_anew(&alice()).await.unwrap().is_some(), is_known(after));
+        assert_eq!(cached.fresh_user_by_sid(&alice()).await.unwrap().is_some(), is_known(after));
         // The refreshed entry also serves ordinary lookups.
         assert_eq!(cached.user_by_sid(&alice()).await.unwrap().is_some(), is_known(after));
         assert_eq!(behind.asked(), 2);
@@ -355,16 +358,16 @@ async fn refreshes_before_a_refusal_are_rate_limited() {
     let cached = behind.cached();
     for _ in 0..3000 {
         assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
-        assert!(cached.user_by_sid_anew(&alice()).await.unwrap().is_some());
+        assert!(cached.fresh_user_by_sid(&alice()).await.unwrap().is_some());
         advance(Duration::from_millis(100)).await;
     }
     assert_eq!(behind.asked(), 10);
     // A failed refresh is an error, and leaves the cached entry in place for other lookups.
     behind.set(LookupBehavior::Fails);
     advance(Duration::from_secs(30)).await;
-    assert!(cached.user_by_sid_anew(&alice()).await.is_err());
+    assert!(cached.fresh_user_by_sid(&alice()).await.is_err());
     assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
-    assert!(cached.machine_by_guid(win01()).await.is_err() && cached.machine_by_guid_anew(win01()).await.is_err());
+    assert!(cached.machine_by_guid(win01(), CacheMode::Cached).await.is_err() && cached.machine_by_guid(win01(), CacheMode::Fresh).await.is_err());
 }
 
 /// Names are case-insensitive. Each kind of entry has its own cache and counters.
@@ -375,10 +378,10 @@ async fn every_kind_of_entry_is_cached_and_counted() {
     for round in 1..=3 {
         cached.user_by_sid(&alice()).await.unwrap();
         cached.user_by_certificate(CertificateDigest([1; 16])).await.unwrap();
-        cached.machine_by_guid(win01()).await.unwrap();
+        cached.machine_by_guid(win01(), CacheMode::Cached).await.unwrap();
         cached.machine_by_name(if round == 1 { "win01" } else { "WIN01" }).await.unwrap();
         cached.queue_by_guid(win01()).await.unwrap();
-        cached.queue_by_path(&path(if round == 1 { r"win01\orders" } else { r"WIN01\Orders" })).await.unwrap();
+        cached.queue_by_path(&path(if round == 1 { r"win01\orders" } else { r"WIN01\Orders" }), CacheMode::Cached).await.unwrap();
         assert_eq!(behind.asked(), 6);
     }
     let report = cached.report();

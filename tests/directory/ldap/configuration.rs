@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use mqbridge::config::{self, Config, DirectoryConfig, LdapConfig, LdapSecurity, PasswordSource, Problems};
+use mqbridge::internals::config::{self, Config, DirectoryConfig, LdapConfig, LdapSecurity, PasswordSource, Problems};
 
 fn load(directory: &str) -> Result<Config, Problems> {
     let folder = tempfile::tempdir().unwrap();

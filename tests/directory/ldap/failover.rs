@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use mqbridge::config::{LdapUri, PasswordSource};
-use mqbridge::directory::ldap::LdapDirectory;
-use mqbridge::directory::{Directory as _, Unavailable};
+use mqbridge::internals::config::{LdapUri, PasswordSource};
+use mqbridge::internals::directory::ldap::LdapDirectory;
+use mqbridge::internals::directory::Unavailable;
 use msmq::net::Clock;
 use test_support::event_log::EventLog;
 use test_support::wait::{TIMEOUT, pass, until};
@@ -12,6 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::fake_domain::{PASSWORD, alice, but, config, domain, pki, search_of_domain};
 use super::server::{FakeServer, ScriptedResponse, directory};
+use crate::harness::lookups::UserLookups;
 
 async fn is_found(directory: &LdapDirectory) -> bool {
     directory.user_by_sid(&alice()).await.unwrap().is_some()

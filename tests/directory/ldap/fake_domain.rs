@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use mqbridge::config::{LdapConfig, LdapUri, Password, PasswordSource};
-use mqbridge::directory::published::write_sign_certificates;
+use mqbridge::internals::config::{LdapConfig, LdapUri, Password, PasswordSource};
+use mqbridge::internals::directory::published::write_sign_certificates;
 use msmq::wire::{Guid, Sid};
 
 use super::ber::entry;
@@ -99,7 +99,7 @@ pub(crate) fn search_of_domain(search: &SearchRequest) -> Vec<Vec<u8>> {
             &[("dNSHostName", &[b"win01.corp.example"]), ("mSMQSignCertificates", &[&certificates])];
         return vec![entry(WIN01_DN, attributes)];
     }
-    let digest = mqbridge::directory::digest(&certificate("alice"));
+    let digest = mqbridge::internals::directory::digest(&certificate("alice"));
     let mut found = Vec::new();
     if has(alice().as_wire()) || has(&digest.0) {
         found.push(user(ALICE_DN, &alice(), &write_sign_certificates(&[certificate("alice")])));

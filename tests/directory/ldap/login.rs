@@ -3,13 +3,14 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use mqbridge::config::{LdapConfig, PasswordSource};
-use mqbridge::directory::ldap::LdapDirectory;
-use mqbridge::directory::{Directory as _, Unavailable};
+use mqbridge::internals::config::{LdapConfig, PasswordSource};
+use mqbridge::internals::directory::ldap::LdapDirectory;
+use mqbridge::internals::directory::{Directory as _, Unavailable};
 use msmq::net::Clock;
 
 use super::fake_domain::{alice, config, domain, pki};
 use super::server::{FakeServer, LdapRequest, ScriptedResponse};
+use crate::harness::lookups::UserLookups;
 
 async fn failure(config: LdapConfig) -> String {
     let Unavailable { reason } =

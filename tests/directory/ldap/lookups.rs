@@ -1,12 +1,15 @@
 //! LDAP lookups distinguish entries that are found, absent and unreadable.
 
+use mqbridge::directory::CacheMode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mqbridge::directory::ldap::LdapDirectory;
-use mqbridge::directory::published::write_sign_certificates;
-use mqbridge::directory::{Directory as _, Host, MachineAddress, PrivacyLevel, PublicKeys, Unavailable, User, digest};
-use mqbridge::security::Groups;
+use mqbridge::internals::directory::ldap::LdapDirectory;
+use mqbridge::internals::directory::published::write_sign_certificates;
+use mqbridge::internals::directory::{
+    Directory as _, Host, MachineAddress, PrivacyLevel, PublicKeys, Unavailable, User, digest,
+};
+use mqbridge::internals::security::Groups;
 use msmq::net::Clock;
 use msmq::wire::{Guid, SenderId};
 use test_support::event_log::{EventLog, assert_reason};
@@ -19,6 +22,7 @@ use super::fake_domain::{
 };
 use super::server::{FakeServer, ScriptedResponse};
 use crate::harness::domain_objects::{certificate, descriptor, key, keys, path};
+use crate::harness::lookups::UserLookups;
 
 #[tokio::test]
 async fn a_user_is_found_by_sid_and_by_certificate_with_groups_and_certificates() {
@@ -46,7 +50,7 @@ fn unknown_sid() -> msmq::wire::Sid {
 async fn a_machine_is_found_by_guid_and_by_both_of_its_names() {
     let server = FakeServer::new(domain);
     let directory = server.directory();
-    let machine = directory.machine_by_guid(win01()).await.unwrap().unwrap();
+    let machine = directory.machine_by_guid(win01(), CacheMode::Cached).await.unwrap().unwrap();
     assert_eq!((machine.guid, machine.name.as_str()), (win01(), "WIN01"));
     let address = MachineAddress { host: Host::Name("win01.corp.example".to_owned()), port: None };
     assert_eq!(machine.addresses, [address]);
@@ -58,7 +62,7 @@ async fn a_machine_is_found_by_guid_and_by_both_of_its_names() {
     for nobody in ["win02", "", "a*)(cn=*"] {
         assert_eq!(directory.machine_by_name(nobody).await.unwrap(), None, "{nobody}");
     }
-    assert_eq!(directory.machine_by_guid(Guid::NULL).await.unwrap(), None);
+    assert_eq!(directory.machine_by_guid(Guid::NULL, CacheMode::Cached).await.unwrap(), None);
 }
 
 /// The creator of an object chooses its name, and a computer sets its own DNS name. A search by those can match two
@@ -91,7 +95,7 @@ async fn a_computer_with_a_colliding_name_does_not_shadow_another() {
             let machine = directory.machine_by_name(name).await.unwrap();
             assert_eq!(machine.map(|machine| machine.guid), has_ours_a_queue_manager.then(win01), "{name}");
         }
-        let queue = directory.queue_by_path(&path(r"win01\orders")).await.unwrap();
+        let queue = directory.queue_by_path(&path(r"win01\orders"), CacheMode::Cached).await.unwrap();
         assert_eq!(queue.is_some(), has_ours_a_queue_manager);
     }
 }
@@ -114,11 +118,11 @@ async fn a_queue_is_found_by_guid_and_by_path_with_its_access_list() {
     assert!(access.permit(&SenderId::Sid(alice()), member).is_ok());
     assert!(access.permit(&SenderId::Sid(alice()), Groups::default()).is_err());
     for text in [r"win01\orders", r"win01.corp.example\Orders"] {
-        assert_eq!(directory.queue_by_path(&path(text)).await.unwrap().unwrap(), queue, "{text}");
+        assert_eq!(directory.queue_by_path(&path(text), CacheMode::Cached).await.unwrap().unwrap(), queue, "{text}");
     }
-    assert_eq!(directory.queue_by_path(&path(r"win01\other")).await.unwrap(), None);
+    assert_eq!(directory.queue_by_path(&path(r"win01\other"), CacheMode::Cached).await.unwrap(), None);
     let before = server.searches();
-    assert_eq!(directory.queue_by_path(&path(r"win01\private$\orders")).await.unwrap(), None);
+    assert_eq!(directory.queue_by_path(&path(r"win01\private$\orders"), CacheMode::Cached).await.unwrap(), None);
     assert_eq!(server.searches(), before, "private queues are in no directory");
 }
 
@@ -151,7 +155,7 @@ async fn an_ambiguous_identity_matches_neither_object() {
         search.is_about("mSMQConfiguration").then(|| ScriptedResponse::Entries(vec![manager(&win01(), &keys()), twin]))
     }));
     let directory = server.directory();
-    for answer in [directory.machine_by_guid(win01()).await, directory.machine_by_name("win01").await] {
+    for answer in [directory.machine_by_guid(win01(), CacheMode::Cached).await, directory.machine_by_name("win01").await] {
         let reason = answer.unwrap_err().reason;
         assert!(reason.contains(MANAGER_DN) && reason.contains(other), "{reason}");
     }
@@ -184,7 +188,7 @@ async fn a_user_with_damaged_certificates_is_found_without_them() {
             (search.base == WIN01_DN && search.wants("dNSHostName"))
                 .then(|| ScriptedResponse::Entries(vec![entry(WIN01_DN, attributes)]))
         }));
-        let machine = server.directory().machine_by_guid(win01()).await.unwrap().unwrap();
+        let machine = server.directory().machine_by_guid(win01(), CacheMode::Cached).await.unwrap().unwrap();
         assert_eq!((machine.certificates.len(), machine.has_damaged_certificates), (0, true), "{nonsense:?}");
         assert_eq!(machine.keys.aes, Some(key()));
     }
@@ -197,7 +201,7 @@ async fn a_machine_with_damaged_keys_is_found_without_them() {
     let server = FakeServer::new(but(|search| {
         search.is_about("mSMQConfiguration").then(|| ScriptedResponse::Entries(vec![manager(&win01(), &[9])]))
     }));
-    let machine = server.directory().machine_by_guid(win01()).await.unwrap().unwrap();
+    let machine = server.directory().machine_by_guid(win01(), CacheMode::Cached).await.unwrap().unwrap();
     assert_eq!((&machine.keys, machine.has_damaged_keys), (&PublicKeys::default(), true));
     assert_eq!(machine.certificates, [certificate("win01")]);
     let line = log.only("directory_damaged");
@@ -227,7 +231,7 @@ async fn damaged_attributes_are_not_reported_as_absent_entries() {
         let server = FakeServer::new(but(move |search| {
             (search.base == WIN01_DN && search.wants("dNSHostName")).then(|| answer.clone())
         }));
-        server.directory().machine_by_guid(win01()).await.unwrap_err();
+        server.directory().machine_by_guid(win01(), CacheMode::Cached).await.unwrap_err();
     }
 }
 

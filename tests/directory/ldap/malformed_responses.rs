@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use mqbridge::directory::ldap::LdapDirectory;
-use mqbridge::directory::{Directory as _, Unavailable};
+use mqbridge::internals::directory::ldap::LdapDirectory;
+use mqbridge::internals::directory::Unavailable;
 use msmq::net::Clock;
 
 use super::ber::{self, element, entry};
 use super::fake_domain::{ALICE_DN, alice, but, config, domain, pki};
 use super::server::{FakeServer, LdapRequest, ScriptedResponse, SearchRequest, directory};
+use crate::harness::lookups::UserLookups;
 
 const TOO_DEEP: &str = "nested more than 32 levels deep";
 

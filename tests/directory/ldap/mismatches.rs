@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use mqbridge::directory::ldap::Account;
+use mqbridge::internals::directory::ldap::Account;
 use msmq::wire::Guid;
 
 use super::ber::entry;

@@ -5,8 +5,8 @@ use std::net::{SocketAddr, TcpListener};
 
 use bytes::Bytes;
 use connector_api::{Address, IncomingMessage};
-use mqbridge::directory::PublicKeys;
-use mqbridge::directory::published::write_public_keys;
+use mqbridge::internals::directory::PublicKeys;
+use mqbridge::internals::directory::published::write_public_keys;
 use msmq::wire::Guid;
 use test_support::machine::FakeQueueManager;
 use testkit::skip;

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use connector_api::Value;
-use mqbridge::directory::published::write_sign_certificates;
-use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
+use mqbridge::internals::directory::published::write_sign_certificates;
+use mqbridge::internals::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 use msmq::wire::{Guid, Sid, UserMessage};
 
 use super::bridge::{LdapBridge, message, message_to, route};
@@ -33,11 +33,11 @@ fn without_object() -> impl Fn(&LdapRequest) -> ScriptedResponse + Send + Sync {
 }
 
 fn refused(setup: &LdapBridge) -> u64 {
-    setup.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].rejected_messages
+    setup.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0].rejected_messages
 }
 
 fn names(setup: &LdapBridge) -> String {
-    setup.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].format_names.join(" ")
+    setup.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0].format_names.join(" ")
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,15 +3,15 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use mqbridge::config::PasswordSource;
-use mqbridge::directory::Directory as _;
-use mqbridge::directory::ldap::LdapDirectory;
+use mqbridge::internals::config::PasswordSource;
+use mqbridge::internals::directory::ldap::LdapDirectory;
 use msmq::net::Clock;
 use test_support::projected_volume::ProjectedVolume;
 
 use super::commands::{LdapInstallation, counted};
 use super::fake_domain::{PASSWORD, alice, config, domain, pki};
 use super::server::FakeServer;
+use crate::harness::lookups::UserLookups;
 use crate::harness::process::{mqbridge, until};
 
 #[tokio::test]

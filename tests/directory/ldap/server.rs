@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use mqbridge::config::LdapUri;
-use mqbridge::directory::ldap::LdapDirectory;
+use mqbridge::internals::config::LdapUri;
+use mqbridge::internals::directory::ldap::LdapDirectory;
 use msmq::net::Clock;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

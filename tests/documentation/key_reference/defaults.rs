@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::Path;
 
-use mqbridge::directory;
+use mqbridge::internals::directory;
 use toml::{Table, Value};
 
 use super::FILES;
@@ -140,7 +140,7 @@ fn load(folder: &Path, files: &Table) -> Result<impl PartialEq + Debug + use<>, 
     }
     let environment = |name: &str| name.ends_with("_PASSWORD").then(|| "secret".to_owned());
     let mut config =
-        mqbridge::config::load(&folder.join("mqbridge.toml"), environment).map_err(|why| why.to_string())?;
+        mqbridge::internals::config::load(&folder.join("mqbridge.toml"), environment).map_err(|why| why.to_string())?;
     let (entries, _) =
         directory::file::read(&folder.join("directory.toml"), &environment).map_err(|why| why.to_string())?;
     let entries = (entries.users().to_vec(), entries.machines().to_vec(), entries.queues().to_vec());

@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use mqbridge::bridge::RouteBalance;
+use mqbridge::internals::bridge::RouteBalance;
 use serde_json::Value;
 
 use crate::harness::process::TIMEOUT;

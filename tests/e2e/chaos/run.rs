@@ -73,7 +73,7 @@ impl ChaosRun {
         let (mut tally, reading) = (ArrivalAudit::default(), Instant::now());
         self.sink.drain().for_each(|message| tally.add(&message));
         let lost: Vec<_> = sources.iter().flat_map(|source| tally.lost(&source.guid.to_string(), *each)).collect();
-        let figures = [
+        let stats = [
             ("messages", tally.messages),
             ("lost", lost.len() as u32),
             ("out of order", tally.out_of_order.len() as u32),
@@ -87,7 +87,7 @@ impl ChaosRun {
             ("seconds to send", (reading - self.began).as_secs() as u32),
             ("seconds to read", reading.elapsed().as_secs() as u32),
         ];
-        report(&self.title, &self.faults, &figures);
+        report(&self.title, &self.faults, &stats);
         for (what, wrong) in [("lost", &lost), ("out of order", &tally.out_of_order), ("unmarked", &tally.unmarked)] {
             assert!(wrong.is_empty(), "{}: {what}: {:#?}", self.title, &wrong[..wrong.len().min(20)]);
         }

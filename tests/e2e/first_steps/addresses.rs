@@ -88,6 +88,6 @@ fn a_wrong_entry_is_named_with_its_remedy() {
         assert!(code == 78 && said.contains(expected) && said.contains("\n1 error"), "{lines}: {said}");
     }
     set_addresses(&setup, "win01 = '10.1.2.3'");
-    let problems = mqbridge::config::load(&setup.config(), |_| None).unwrap_err().to_string();
+    let problems = mqbridge::internals::config::load(&setup.config(), |_| None).unwrap_err().to_string();
     assert!(problems.contains("addresses: this program can't apply"), "{problems}");
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use mqbridge::commands::Cli;
+use mqbridge::internals::commands::Cli;
 
 use crate::harness::process::mqbridge;
 use crate::harness::terminal::finish;

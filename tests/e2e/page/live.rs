@@ -129,8 +129,8 @@ fn the_page_and_the_command_show_the_same_problems() {
     wait(&mut browser, "document.querySelectorAll('#attention li').length === 2");
     let page = browser.evaluate("[...document.querySelectorAll('#attention li')].map(it => it.innerText).join('\\n')");
     // The refused message and the dead letter count once, under one name.
-    let figures = browser.evaluate("document.getElementById('figures').textContent").unwrap().to_string();
-    assert!(figures.contains("Failed messages▲ 2") && !figures.contains("Dead letters"), "{figures}");
+    let stats = browser.evaluate("document.getElementById('figures').textContent").unwrap().to_string();
+    assert!(stats.contains("Failed messages▲ 2") && !stats.contains("Dead letters"), "{stats}");
 
     let output = mqbridge(&["status", "--config", running.setup.config().to_str().unwrap()]).output().unwrap();
     let output = String::from_utf8(output.stdout).unwrap();

@@ -7,8 +7,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use mqbridge::admin::page::{EVERY, HTML, History, ICON, KEPT, PageStatus, SCRIPT, STYLE, SetAside};
-use mqbridge::bridge::Status;
+use mqbridge::internals::admin::page::{EVERY, HTML, History, ICON, KEPT, PageStatus, SCRIPT, STYLE, SetAside};
+use mqbridge::internals::bridge::Status;
 use msmq::Moment;
 use serde_json::{Value, json};
 

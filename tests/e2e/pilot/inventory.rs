@@ -1,6 +1,6 @@
 //! From `windows/inventory.ps1` to routes that the bridge loads.
 
-use mqbridge::config::{self, Accepts, Authenticate, Privacy, Senders};
+use mqbridge::internals::config::{self, Accepts, Authenticate, Privacy, Senders};
 use serde_json::json;
 
 use super::message::USER;

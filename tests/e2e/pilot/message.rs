@@ -2,7 +2,7 @@
 
 use base64ct::{Base64, Encoding};
 use bytes::Bytes;
-use mqbridge::security::{
+use mqbridge::internals::security::{
     Authenticity, BodyEncryptionKey, Certificate, Cipher, ClearBody, HashAlgorithm, Keyring, PrivateKey, Provider,
     SignatureForm, SignatureVersion, Signer,
 };

@@ -1,7 +1,7 @@
 //! Generates seeded random messages that cover every form of every signed field.
 
 use bytes::Bytes;
-use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use msmq::wire::{
     AckRequest, AddressList, DeliveryMode, DirectField, Guid, ListName, MessageClass, MessageId, MultiQueueHeader,
     QueueField, UserMessage, WideText,

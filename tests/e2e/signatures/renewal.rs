@@ -1,6 +1,6 @@
 //! A sender renews its certificate while its messages are in the bridge.
 
-use mqbridge::security::SignatureVersion;
+use mqbridge::internals::security::SignatureVersion;
 use msmq::wire::UserMessage;
 
 use crate::harness::broker::QueueConsumer;

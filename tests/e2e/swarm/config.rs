@@ -133,5 +133,5 @@ pub(super) fn route(index: usize, settings: Settings, names: &Names) -> String {
 pub(super) fn is_accepted(settings: Settings) -> bool {
     let setup = bridge("bridge", [1801, 9180], &["amqp://127.0.0.1".to_owned()], true, "");
     setup.write("routes/route.toml", route(0, settings, &Names("queue".to_owned())));
-    mqbridge::config::load(&setup.config(), |_| Some("store".to_owned())).is_ok()
+    mqbridge::internals::config::load(&setup.config(), |_| Some("store".to_owned())).is_ok()
 }

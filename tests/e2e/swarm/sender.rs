@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use mqbridge::security::{BodyEncryptionKey, Cipher, Provider};
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, Provider};
 use msmq::Moment;
 use msmq::session::{Event, Outgoing, SendToken, Session, SessionSettings, Settled};
 use msmq::wire::{

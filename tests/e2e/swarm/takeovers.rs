@@ -1,6 +1,6 @@
 //! A bridge takes over the messages that another one has left in doubt.
 
-use mqbridge::security::{Authenticity, ClearBody, SignaturePolicy};
+use mqbridge::internals::security::{Authenticity, ClearBody, SignaturePolicy};
 use test_support::receiver::{OrderAckMode, ReferenceReceiver};
 
 use super::case::{Fault, RouteCase, Security, Settings};

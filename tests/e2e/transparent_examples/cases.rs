@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use lapin::types::{AMQPValue, ShortString};
-use mqbridge::security::SignatureVersion::{self, V1, V2, V3};
-use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureForm};
+use mqbridge::internals::security::SignatureVersion::{self, V1, V2, V3};
+use mqbridge::internals::security::{
+    Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureForm,
+};
 use msmq::wire::{FormatName, Guid, MultiQueueHeader, QueueField, SecurityItem, UserMessage, WideText};
 use rsa::Pkcs1v15Sign;
 use rsa::pkcs8::DecodePrivateKey;

@@ -2,11 +2,14 @@
 
 use std::io::{self, Read};
 
-use mqbridge::commands::decode::capture::{
+use bytes::BytesMut;
+use mqbridge::internals::commands::decode::capture::{
     CaptureCounts, CaptureError, CapturedPacket, Ports, is_capture, read_capture,
 };
-use mqbridge::commands::decode::inspection::DecodeOptions;
-use mqbridge::commands::decode::packets::{Content, decode_file, in_words};
+use mqbridge::internals::commands::decode::inspection::DecodeOptions;
+use mqbridge::internals::commands::decode::packets::{
+    Content, DecodeInputError, DecodedRange, bytes_in, cut_one, in_words,
+};
 
 /// Checks that any file can be decoded, that all packets found are in the file, and that reading it in chunks gives the
 /// same result.
@@ -30,14 +33,15 @@ pub fn capture(input: &[u8]) {
     }
     assert!(found <= input.len(), "{found} bytes were found in {}", input.len());
     let (again, ended_again) = read(ChunkedReader(input));
-    let texts = |sightings: &[CapturedPacket]| sightings.iter().map(|one| one.piece.to_text()).collect::<Vec<_>>();
+    let texts =
+        |sightings: &[CapturedPacket]| sightings.iter().map(|one| in_words(&one.piece.to_json())).collect::<Vec<_>>();
     assert_eq!(texts(&sightings), texts(&again));
     assert_eq!(ended, ended_again);
 }
 
 fn read(input: impl Read + Send) -> (Vec<CapturedPacket>, Result<CaptureCounts, (CaptureCounts, CaptureError)>) {
     let mut sightings = Vec::new();
-    let ended = read_capture(input, Ports::STANDARD, &mut |sighting| sightings.push(sighting));
+    let ended = read_capture(input, Ports { session: 1801 }, &mut |sighting| sightings.push(sighting));
     (sightings, ended)
 }
 
@@ -49,4 +53,15 @@ impl Read for ChunkedReader<'_> {
         let portion = buffer.len().min(7);
         self.0.read(&mut buffer[..portion])
     }
+}
+
+/// Returns the packets in raw bytes, hex text or a dump.
+pub(crate) fn decode_file(file: &[u8]) -> Result<Vec<DecodedRange>, DecodeInputError> {
+    let bytes = bytes_in(file)?;
+    let (mut buffer, mut pieces) = (BytesMut::from(&bytes[..]), Vec::new());
+    while !buffer.is_empty() {
+        let offset = bytes.len() - buffer.len();
+        pieces.push(cut_one(&mut buffer, offset));
+    }
+    Ok(pieces)
 }

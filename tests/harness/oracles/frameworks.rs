@@ -1,7 +1,7 @@
 //! Invariants of the parsers for framework headers in a message's extension.
 
-use mqbridge::bridge::translate::frameworks::{MAX_HEADERS, read, recognise, write};
-use mqbridge::config::{Framework, Unpack};
+use mqbridge::internals::bridge::translate::frameworks::{MAX_HEADERS, read, recognise, write};
+use mqbridge::internals::config::{Framework, Unpack};
 
 /// Checks one input: the first byte selects the framework, and the rest is the extension.
 pub fn frameworks(input: &[u8]) {
@@ -14,7 +14,7 @@ pub fn frameworks(input: &[u8]) {
         assert!(is_meant, "an empty extension is no error");
         return;
     };
-    assert!(headers.len() <= MAX_HEADERS);
+    assert!(headers.iter().count() <= MAX_HEADERS);
     let size: usize = headers.iter().map(|(key, value)| key.len() + value.len()).sum();
     assert!(size <= extension.len(), "nothing in it grows");
     if is_meant {

@@ -1,11 +1,11 @@
 //! Invariants of the parsers for the keys, certificates and access lists that Active Directory stores.
 
 use bytes::Bytes;
-use mqbridge::directory::published::{
+use mqbridge::internals::directory::published::{
     access_list, add_sign_certificate, read_public_keys, read_sign_certificates, write_public_keys,
     write_sign_certificates,
 };
-use mqbridge::security::{AccessList, Groups};
+use mqbridge::internals::security::{AccessList, Groups};
 use msmq::wire::{Guid, SenderId, Sid};
 
 /// The outer DER structure of a certificate.

@@ -5,9 +5,9 @@ use std::sync::LazyLock;
 
 use base64ct::{Base64, Encoding};
 use bytes::{Bytes, BytesMut};
-use mqbridge::security::{
-    Authenticity, Certificate, Cipher, CipherPolicy, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, PrivateKey,
-    PublicKey, SenderIdentity, SignaturePolicy, SignatureVersion, Trust, UserCertificate,
+use mqbridge::internals::security::{
+    Authenticity, Certificate, Cipher, CipherPolicy, ClaimedSender, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring,
+    PrivateKey, PublicKey, SenderIdentity, SignaturePolicy, SignatureVersion, Trust, VerifiedSignature,
 };
 use msmq::wire::{FrameSplitter, MAX_PACKET_SIZE, Packet, SecurityHeader, SecurityItem, UserMessage};
 use rand::{TryCryptoRng, TryRng};
@@ -36,7 +36,7 @@ static TRUST: LazyLock<Trust> = LazyLock::new(|| {
     trust
 });
 
-/// Checks one input: the first byte says whether the rest is a packet, a certificate, a key or a list of them.
+/// Checks one input: the first byte says whether the rest is a packet, a certificate, a key or a file of authorities.
 pub fn security(input: &[u8]) {
     let Some((kind, input)) = input.split_first() else { return };
     let bytes = Bytes::copy_from_slice(input);
@@ -44,7 +44,6 @@ pub fn security(input: &[u8]) {
         0 => packet(input),
         1 => certificate(&bytes),
         2 => public_key(&bytes),
-        3 => user_certificates(&bytes),
         _ => authorities(input),
     }
 }
@@ -59,7 +58,10 @@ fn packet(input: &[u8]) {
     assert!(body.plaintext().len() <= message.properties.body.len(), "no cipher makes a body shorter");
     let policy = SignaturePolicy { min_hash: HashAlgorithm::Md2, min_key_bits: 512, min_version: SignatureVersion::V1 };
     let Ok(authenticity) = Authenticity::of(&message, &mut body, &policy) else { return };
-    let owner = SenderIdentity::of(&message, &authenticity, |_| DirectoryAnswer::Certificates(&[]));
+    let owner = ClaimedSender::of(&message, authenticity.proof().map(VerifiedSignature::certificate), |_| {
+        DirectoryAnswer::Certificates(&[])
+    })
+    .map(|claimed| claimed.owner(&authenticity));
     assert!(!owner.is_ok_and(|owner| owner.is_proven()), "nothing is registered");
     if authenticity.proof().is_some() {
         stays_genuine_only_untouched(&message, &body);
@@ -116,12 +118,6 @@ fn public_key(bytes: &Bytes) {
     }
     if let Ok(key) = std::str::from_utf8(bytes).map_or(Err(()), |text| PublicKey::from_pem(text).map_err(drop)) {
         assert_eq!(PublicKey::from_blob(&key.to_blob()).as_ref(), Ok(&key), "what is read can be published");
-    }
-}
-
-fn user_certificates(bytes: &Bytes) {
-    if let Some(all) = UserCertificate::decode_all(bytes) {
-        assert_eq!(UserCertificate::encode_all(&all), bytes[..]);
     }
 }
 

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
 
-use mqbridge::commands::{Cli, CommandContext, Exit};
+use mqbridge::internals::commands::{Cli, CommandContext, Exit};
 
 pub fn store(input: &[u8]) {
     let home = tempfile::tempdir().unwrap();
@@ -24,8 +24,8 @@ pub fn store(input: &[u8]) {
 fn run(command: &str, config: &Path) -> (Exit, String) {
     let words = ["mqbridge", "store", command, "--config"].map(OsString::from).into_iter().chain([config.into()]);
     let (mut out, mut err) = (Vec::new(), Vec::new());
-    let mut surroundings =
+    let mut route_context =
         CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: jiff::Timestamp::UNIX_EPOCH };
-    let exit = Cli::from_arguments(words).unwrap().execute(&Ok(()), &mut surroundings);
+    let exit = Cli::from_arguments(words).unwrap().execute(&Ok(()), &mut route_context);
     (exit, String::from_utf8([out, err].concat()).unwrap())
 }

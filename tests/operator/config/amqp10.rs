@@ -1,6 +1,6 @@
 //! The keys of AMQP 1.0 connectors.
 
-use mqbridge::config::Config;
+use mqbridge::internals::config::Config;
 
 use super::{ConfigFiles, MAIN, ROUTE};
 
@@ -14,7 +14,7 @@ pub(super) fn with_connector(keys: &str) -> ConfigFiles {
 impl ConfigFiles {
     pub(super) fn settings(&self) -> Result<Config, String> {
         let environment = |name: &str| self.environment.get(name).map(|value| (*value).to_owned());
-        mqbridge::config::load(&self.dir.path().join("mqbridge.toml"), environment)
+        mqbridge::internals::config::load(&self.dir.path().join("mqbridge.toml"), environment)
             .map_err(|problems| problems.to_string())
     }
 

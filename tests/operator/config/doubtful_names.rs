@@ -14,7 +14,7 @@ const DEFAULT_KEY: &str = "[from]\nqueue = 'q'\n[to]\nconnector = 'rabbit'\nexch
 fn warnings(tables: &str, route: &str, name: &str) -> String {
     let main = format!("{MAIN}[connectors.bus]\ntype = 'amqp10'\nuris = ['amqp://127.0.0.1']\n{tables}");
     let files = ConfigFiles::new(&main).with("routes/r.toml", &route.replace("NAME", name));
-    let config = mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None)
+    let config = mqbridge::internals::config::load(&files.dir.path().join("mqbridge.toml"), |_| None)
         .unwrap_or_else(|problems| panic!("{name}: {problems}"));
     config.warnings.iter().filter(|it| it.file.ends_with("r.toml")).map(|it| it.text.clone()).collect()
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use mqbridge::security::Provider;
+use mqbridge::internals::security::Provider;
 
 use super::{ConfigFiles, MAIN, NOTHING, ROUTE};
 

@@ -22,7 +22,7 @@ mod values;
 use std::collections::BTreeMap;
 use std::fs;
 
-use mqbridge::config::{self, Config, Problems};
+use mqbridge::internals::config::{self, Config, Problems};
 use tempfile::TempDir;
 
 /// A directory with configuration files.

@@ -16,7 +16,7 @@ fn from_msmq(from: &str, rest: &str) -> String {
 /// Returns the configuration summary, or the problems if `route` is invalid.
 fn checked(route: &str) -> String {
     let files = ConfigFiles::new(MAIN).with("routes/r.toml", route);
-    let loaded = mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None);
+    let loaded = mqbridge::internals::config::load(&files.dir.path().join("mqbridge.toml"), |_| None);
     loaded.map_or_else(|problems| problems.to_string(), |settings| settings.summary().to_string())
 }
 
@@ -25,7 +25,7 @@ fn refused_messages_may_take_at_most_half_of_the_store() {
     let problems = |size: &str| {
         let main = format!("{MAIN}[store]\nquota = \"4 GiB\"\nrefused_quota = {size}\n");
         let files = ConfigFiles::new(&main).with("routes/r.toml", ROUTE);
-        mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None)
+        mqbridge::internals::config::load(&files.dir.path().join("mqbridge.toml"), |_| None)
             .err()
             .map(|problems| problems.to_string())
     };
@@ -103,8 +103,10 @@ fn the_keys_for_replies_are_checked_and_shown() {
     }
     let calls = to_msmq("", "response_queue = 'Private$\\Replies'");
     let files = ConfigFiles::new(MAIN).with("routes/calls.toml", &calls).with("routes/replies.toml", &valid);
-    let shown =
-        mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap().summary().to_string();
+    let shown = mqbridge::internals::config::load(&files.dir.path().join("mqbridge.toml"), |_| None)
+        .unwrap()
+        .summary()
+        .to_string();
     assert!(shown.to_lowercase().contains(r"expects replies in direct=os:bridge01\private$\replies for 5d"), "{shown}");
 }
 
@@ -174,7 +176,7 @@ fn only_an_unknown_placeholder_gets_a_warning() {
         (to_msmq("", "label = '{app_specific}'"), true),
     ] {
         let files = ConfigFiles::new(MAIN).with("routes/r.toml", &route);
-        let settings = mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap();
+        let settings = mqbridge::internals::config::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap();
         let has_warning = settings.warnings.iter().any(|warning| warning.text.contains("is used as it is"));
         assert_eq!(has_warning, is_unknown, "{route}");
     }
@@ -195,7 +197,7 @@ fn declared_queues_that_share_messages_get_a_warning() {
         let files = ConfigFiles::new(MAIN)
             .with("routes/a.toml", &route("a", keys[0]))
             .with("routes/b.toml", &route("b", keys[1]));
-        let settings = mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap();
+        let settings = mqbridge::internals::config::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap();
         let found = settings.warnings.iter().filter(|warning| warning.text.contains("also gets messages of route"));
         assert_eq!(found.count(), warnings, "{keys:?}");
     }
@@ -213,7 +215,7 @@ fn the_management_section_is_checked_and_shown() {
         ("url = 'http://r'\ntls.ca_file = 'ca.pem'", "is not encrypted"),
     ] {
         let files = ConfigFiles::new(&format!("{MAIN}\n[connectors.rabbit.management]\n{keys}\n"));
-        let loaded = mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None);
+        let loaded = mqbridge::internals::config::load(&files.dir.path().join("mqbridge.toml"), |_| None);
         let text = loaded.map_or_else(|problems| problems.to_string(), |settings| settings.summary().to_string());
         assert!(text.contains(expected) && !text.contains("hidden"), "{expected}: {text}");
     }

@@ -29,7 +29,7 @@ const TO_MSMQ: &str = "[from]\nconnector = 'rabbit'\nqueue = 'q'\n[to]\n";
 fn objections(route: &str) -> String {
     let main = format!("{MAIN}[machines.win01]\nhost = 'win01'\nlogin = 'none'\n");
     let files = ConfigFiles::new(&main).with("routes/r.toml", route);
-    match mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None) {
+    match mqbridge::internals::config::load(&files.dir.path().join("mqbridge.toml"), |_| None) {
         Ok(settings) => {
             settings.warnings.iter().filter(|it| it.file.ends_with("r.toml")).map(ToString::to_string).collect()
         }

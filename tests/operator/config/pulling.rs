@@ -3,7 +3,7 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
-use mqbridge::config::{Accepts, Config, Problems};
+use mqbridge::internals::config::{Accepts, Config, Problems};
 
 use super::{ConfigFiles, MAIN, NOTHING, ROUTE, main_with};
 
@@ -21,7 +21,7 @@ fn files(section: &str, from: &str) -> ConfigFiles {
 }
 
 fn load(files: &ConfigFiles) -> Result<Config, Problems> {
-    mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| Some("s3cret".to_owned()))
+    mqbridge::internals::config::load(&files.dir.path().join("mqbridge.toml"), |_| Some("s3cret".to_owned()))
 }
 
 /// Returns the problems of the configuration and of the files that it names.

@@ -1,6 +1,6 @@
 //! Validation of route options, individually and in combination.
 
-use mqbridge::config::{Framework, Unpack};
+use mqbridge::internals::config::{Framework, Unpack};
 
 use super::{ConfigFiles, MAIN, NOTHING, route_from, route_to, wrong_in_route};
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mqbridge::config::Config;
+use mqbridge::internals::config::Config;
 
 use super::{ConfigFiles, MAIN, ROUTE};
 
@@ -30,7 +30,8 @@ fn files(route: &str, keys: &str) -> ConfigFiles {
 }
 
 fn load(files: &ConfigFiles) -> Result<Config, String> {
-    mqbridge::config::load(&files.dir.path().join("mqbridge.toml"), |_| None).map_err(|problems| problems.to_string())
+    mqbridge::internals::config::load(&files.dir.path().join("mqbridge.toml"), |_| None)
+        .map_err(|problems| problems.to_string())
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use mqbridge::config;
+use mqbridge::internals::config;
 
 use super::{ConfigFiles, ROUTE};
 

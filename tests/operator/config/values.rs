@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use mqbridge::config::{
+use mqbridge::internals::config::{
     Accepts, Authenticate, Expiry, ExtensionPolicy, FailureDestination, HttpConfig, LogFormat, LogLevel, OnQuota,
     Placeholder, Privacy, SecurityMode, Senders, Signature, Unroutable, UriSource,
 };

@@ -3,10 +3,11 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
-use mqbridge::directory::digest;
+use mqbridge::internals::directory::digest;
 
 use super::commands::{configured, run};
 use super::{ALICE, DirectoryFolder, KEY_PEM, ORDERS, WIN01, certificate};
+use crate::harness::lookups::UserLookups;
 
 fn text(setup: &DirectoryFolder) -> String {
     fs::read_to_string(setup.file()).unwrap()
@@ -244,8 +245,9 @@ fn unusable_certificates_and_keys_are_reported() {
     let setup = configured(ALICE);
     let vectors = std::path::Path::new("tests/fixtures/vectors/keys");
     setup.write("ec.der", fs::read(vectors.join("user-a-p256-external.der")).unwrap());
-    let short =
-        mqbridge::security::PrivateKey::from_pem(&fs::read_to_string(vectors.join("qm-local-512.pem")).unwrap());
+    let short = mqbridge::internals::security::PrivateKey::from_pem(
+        &fs::read_to_string(vectors.join("qm-local-512.pem")).unwrap(),
+    );
     setup.write("short.pem", short.unwrap().public().to_pem().unwrap());
     for arguments in
         [&["add-cert", "corp\\alice", "@ec.der"][..], &["add-machine", GUID, "--name", "w", "--certificate", "@ec.der"]]

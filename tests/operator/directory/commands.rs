@@ -35,7 +35,7 @@ fn a_directory_is_shown_to_people_and_to_programs() {
     let (code, out, _) = run(&setup, &["directory", "show", "--json"]);
     assert_eq!(code, 0);
     let shown: Value = serde_json::from_str(&out).unwrap();
-    let digest = |name: &str| mqbridge::directory::digest(&super::certificate(name)).to_string();
+    let digest = |name: &str| mqbridge::internals::directory::digest(&super::certificate(name)).to_string();
     assert_eq!(
         shown,
         json!({

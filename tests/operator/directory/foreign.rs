@@ -12,7 +12,10 @@ fn check(sections: &str, queue: &str, more: &str) -> (i32, String, String) {
     setup.write("mqbridge.toml", format!("{main}{sections}\n"));
     let other = std::fs::read_to_string("tests/fixtures/vectors/keys/partner-2048.pem").unwrap();
     setup.write("other.pem", &other);
-    setup.write("other.pub", mqbridge::security::PrivateKey::from_pem(&other).unwrap().public().to_pem().unwrap());
+    setup.write(
+        "other.pub",
+        mqbridge::internals::security::PrivateKey::from_pem(&other).unwrap().public().to_pem().unwrap(),
+    );
     setup.write(
         "routes/foreign.toml",
         format!("[to]\nconnector = \"rabbit\"\nexchange = \"x\"\n[from]\nqueue = '{queue}'\n{more}\n"),

@@ -1,7 +1,7 @@
 //! Certificates and keys are read in all supported formats.
 
-use mqbridge::directory::PublicKeys;
-use mqbridge::security::{PrivateKey, PublicKey};
+use mqbridge::internals::directory::PublicKeys;
+use mqbridge::internals::security::{PrivateKey, PublicKey};
 
 use super::{DirectoryFolder, KEY_PEM, certificate, key_blob, pem};
 

@@ -11,7 +11,7 @@ mod lookups;
 use std::fs;
 use std::path::PathBuf;
 
-use mqbridge::directory::file::{self, FileDirectory, Snapshot};
+use mqbridge::internals::directory::file::{self, FileDirectory, Snapshot};
 use tempfile::TempDir;
 
 /// A temporary folder with a directory file and the files that it refers to.
@@ -95,7 +95,7 @@ fn pem(label: &str, bytes: &[u8]) -> String {
 const KEY_PEM: &str = include_str!("../../fixtures/directory/key.pem");
 
 fn key_blob() -> Vec<u8> {
-    mqbridge::security::PublicKey::from_pem(KEY_PEM).unwrap().to_blob()
+    mqbridge::internals::security::PublicKey::from_pem(KEY_PEM).unwrap().to_blob()
 }
 
 const ALICE: &str = "\

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use mqbridge::security::Certificate;
+use mqbridge::internals::security::Certificate;
 use serde_json::Value;
 
 use super::mode;
@@ -177,7 +177,7 @@ fn the_certificate_follows_the_key() {
     let certificate = || Certificate::from_der(fs::read(state(&setup, "qm-cert.der")).unwrap().into()).unwrap();
     let before = certificate();
     let said = done(&setup, &["key", "rotate"]);
-    let md5 = mqbridge::directory::digest(certificate().der()).to_string();
+    let md5 = mqbridge::internals::directory::digest(certificate().der()).to_string();
     assert!(said.contains(&md5) && said.contains("Register the certificate"), "{said}");
     assert!(certificate() != before && certificate().key() == key(&state(&setup, "qm.pem")).public());
 }

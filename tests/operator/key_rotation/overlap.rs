@@ -1,7 +1,7 @@
 //! Which messages a running bridge decrypts before, during and after the overlap of two keys.
 
 use bytes::Bytes;
-use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use msmq::wire::{Guid, UserMessage};
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 use connector_api::{Body, Value};
-use mqbridge::security::{Certificate, Cipher, SignatureForm, SignatureVersion};
+use mqbridge::internals::security::{Certificate, Cipher, SignatureForm, SignatureVersion};
 use msmq::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage};
 
 use super::fixture::{GuardedBridge, asking};

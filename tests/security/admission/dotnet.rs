@@ -4,7 +4,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 use connector_api::Value;
-use mqbridge::security::{BodyEncryptionKey, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer};
+use mqbridge::internals::security::{
+    BodyEncryptionKey, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer,
+};
 use msmq::wire::{Guid, UserMessage};
 use test_support::packets;
 use test_support::wait::eventually;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use connector_api::memory::MemoryBroker;
 use connector_api::{Message, Value};
-use mqbridge::bridge::{BridgeParts, ReloadInput, Status};
+use mqbridge::internals::bridge::{BridgeParts, ReloadInput, Status};
 use msmq::net::DialError;
 use msmq::wire::{AckRequest, FormatName, Guid, QueueField, UserMessage};
 use test_support::machine::FakeQueueManager;
@@ -84,9 +84,9 @@ impl GuardedBridge {
             routes: BTreeSet::new(),
             directory: Some(&self.directory),
         };
-        let refit = self.running.bridge.refit();
-        let plan = refit.plan(renewal).await.unwrap();
-        refit.carry_out(plan).await.unwrap();
+        let reloader = self.running.bridge.reloader();
+        let plan = reloader.plan(renewal).await.unwrap();
+        reloader.carry_out(plan).await.unwrap();
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -111,30 +111,32 @@ impl GuardedBridge {
         self.running.address.port().to_string()
     }
 
-    pub(crate) fn figures(&self) -> Status {
-        self.running.bridge.view().status(mqbridge::bridge::Audience::Operator)
+    pub(crate) fn stats(&self) -> Status {
+        self.running.bridge.view().status(mqbridge::internals::bridge::Audience::Operator)
     }
 
     /// Returns the number of messages in the route's queue.
     pub(crate) fn waiting(&self) -> u64 {
-        let queues = self.running.bridge.view().status(mqbridge::bridge::Audience::Operator).queues;
+        let queues = self.running.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).queues;
         queues.iter().filter(|queue| queue.kind == "route").map(|queue| queue.messages).sum()
     }
 
     /// Returns the format names that `status` lists for the route's queue, other than its direct name.
     pub(crate) fn format_names(&self) -> Vec<String> {
-        self.running.bridge.view().status(mqbridge::bridge::Audience::Operator).routes[0].format_names.clone()
+        self.running.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes[0]
+            .format_names
+            .clone()
     }
 
     /// Like `format_names`, for the route named `route`.
     pub(crate) fn names_of(&self, route: &str) -> Vec<String> {
-        let routes = self.running.bridge.view().status(mqbridge::bridge::Audience::Operator).routes;
+        let routes = self.running.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).routes;
         routes.into_iter().find(|found| found.name == route).unwrap().format_names
     }
 
     /// Returns the number of key cache lookups, which equals the number of decryption attempts.
     pub(crate) fn opened(&self) -> u64 {
-        let cache = self.running.bridge.view().status(mqbridge::bridge::Audience::Operator).key_cache;
+        let cache = self.running.bridge.view().status(mqbridge::internals::bridge::Audience::Operator).key_cache;
         cache.hits + cache.misses + cache.joined
     }
 

@@ -1,7 +1,7 @@
 //! Each encrypted message is one hit or one miss, and is decrypted once while it stays in memory.
 
-use mqbridge::bridge::KeyCacheStatus;
-use mqbridge::security::Cipher;
+use mqbridge::internals::bridge::KeyCacheStatus;
+use mqbridge::internals::security::Cipher;
 use msmq::wire::Guid;
 
 use super::fixture::GuardedBridge;
@@ -20,7 +20,7 @@ async fn send(setup: &GuardedBridge, each: u32, is_broker_down: bool) -> KeyCach
     setup.system.reconnect();
     let arrived = setup.wait_for(messages.len()).await;
     assert!(arrived.iter().all(|message| message.body.bytes() == b"order".as_slice()));
-    setup.figures().key_cache
+    setup.stats().key_cache
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -45,13 +45,13 @@ async fn a_message_in_memory_is_decrypted_once() {
         .map(|ordinal| numbered(sealed(message(b"order"), &sealing_key("qm-local-2048", Cipher::Aes256)), ordinal));
     let messages: Vec<_> = messages.collect();
     let reconnect = async {
-        test_support::wait::until("all five are decrypted", || setup.figures().metrics.bodies.contains(&("opened", 5)))
+        test_support::wait::until("all five are decrypted", || setup.stats().metrics.bodies.contains(&("opened", 5)))
             .await;
         setup.system.reconnect();
     };
     tokio::join!(setup.send(&messages), reconnect);
     setup.wait_for(5).await;
-    assert_eq!(setup.figures().key_cache.rsa_operations, 5);
+    assert_eq!(setup.stats().key_cache.rsa_operations, 5);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +69,7 @@ async fn the_log_names_the_limit_for_which_a_key_in_use_was_evicted() {
     {
         let setup = GuardedBridge::start(&format!("[key_cache]\n{setting}"), "").await;
         setup.send(&(0..count).map(|machine| from(machine, 1)).collect::<Vec<_>>()).await;
-        assert!(setup.figures().key_cache.evictions > 0);
+        assert!(setup.stats().key_cache.evictions > 0);
         assert_eq!(warnings(remedy), 0, "no evicted key has come again");
         setup.send(&[from(0, 2), from(1, 2)]).await;
         assert_eq!(warnings(remedy), 1);

@@ -4,7 +4,9 @@ use std::process::Command;
 
 use bytes::Bytes;
 use cbc::cipher::{Array, BlockModeEncrypt, InnerIvInit, KeyInit, StreamCipher};
-use mqbridge::security::{Authenticity, ClearBody, EncryptedBody, KeyForm, SignaturePolicy, SignatureVersion};
+use mqbridge::internals::security::{
+    Authenticity, ClearBody, EncryptedBody, KeyForm, SignaturePolicy, SignatureVersion,
+};
 use msmq::wire::{MessageClass, SecurityHeader, UserMessage};
 use test_support::hex;
 use test_support::wait::{eventually, until};

@@ -15,7 +15,9 @@ mod unreadable_signatures;
 use bytes::Bytes;
 use connector_api::{Body, Value};
 use fixture::{GuardedBridge, asking, text};
-use mqbridge::security::{BodyEncryptionKey, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer};
+use mqbridge::internals::security::{
+    BodyEncryptionKey, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer,
+};
 use msmq::wire::{MessageClass, QueueField, SecurityHeader, SecurityItem, UserMessage};
 use test_support::wait::{eventually, until};
 
@@ -163,14 +165,14 @@ async fn signatures_and_bodies_are_counted_by_result() {
     let messages: Vec<_> = (1..).zip(all).map(|(number, message)| numbered(message, number)).collect();
     setup.send(&messages).await;
     setup.wait_for(4).await;
-    let figures = setup.figures();
+    let stats = setup.stats();
     assert_eq!(
-        figures.metrics.signatures,
+        stats.metrics.signatures,
         [("genuine", 1), ("bad-signature", 1), ("untrusted", 0), ("wrong-owner", 1)],
         "what is not signed is not looked into"
     );
-    assert_eq!(figures.metrics.bodies, [("opened", 2), ("failed", 1)]);
-    let cache = figures.key_cache;
+    assert_eq!(stats.metrics.bodies, [("opened", 2), ("failed", 1)]);
+    let cache = stats.key_cache;
     assert!(cache.hits + cache.joined >= 1 && cache.misses >= 2 && cache.rsa_operations >= 2, "{cache:?}");
     assert!(cache.rsa_time > std::time::Duration::ZERO);
 }
@@ -368,7 +370,7 @@ async fn a_sender_with_a_new_key_per_message_is_throttled() {
     // Compare each batch with its own RSA time, which a busy machine lengthens too.
     let mut excess = Vec::new();
     for (first, messages) in batches {
-        let before = setup.figures().key_cache.rsa_time;
+        let before = setup.stats().key_cache.rsa_time;
         let began = std::time::Instant::now();
         // Measure until the arrival, because the session acknowledgment is delayed.
         let arrival = async {
@@ -376,7 +378,7 @@ async fn a_sender_with_a_new_key_per_message_is_throttled() {
             std::time::Instant::now()
         };
         let ((), arrived) = tokio::join!(setup.send(&messages), arrival);
-        let rsa_time = setup.figures().key_cache.rsa_time - before;
+        let rsa_time = setup.stats().key_cache.rsa_time - before;
         // The address gains a key each second, which on a busy machine is much of the batch.
         let throttled_share = (1.0 - (arrived - refilling_since).as_secs_f64() / 60.0).max(0.0);
         refilling_since = arrived;

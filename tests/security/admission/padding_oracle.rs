@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use mqbridge::security::{BodyEncryptionKey, Cipher, SignatureForm, SignatureVersion};
+use mqbridge::internals::security::{BodyEncryptionKey, Cipher, SignatureForm, SignatureVersion};
 use msmq::wire::{Guid, SecurityItem, UserMessage};
 
 use super::fixture::GuardedBridge;

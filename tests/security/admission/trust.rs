@@ -1,7 +1,7 @@
 //! `from.trust`: which certificates are accepted.
 
 use connector_api::{Message, Value};
-use mqbridge::security::{Certificate, SignatureForm};
+use mqbridge::internals::security::{Certificate, SignatureForm};
 use msmq::wire::{MessageClass, SecurityHeader, SecurityItem, UserMessage};
 
 use super::fixture::{GuardedBridge, asking};
@@ -155,7 +155,7 @@ async fn a_transparent_route_checks_trust_whether_or_not_it_can_verify() {
     let setup = GuardedBridge::start("insecure_nacks = true", &from).await;
     let stranger = issued(&pki, &LEAF, Some(("stranger", "qm-local-2048")));
     let trusted = issued(&pki, &LEAF, ROOT);
-    let key = super::sealing_key("qm-other-1024", mqbridge::security::Cipher::Aes256);
+    let key = super::sealing_key("qm-other-1024", mqbridge::internals::security::Cipher::Aes256);
     let sealed = |certificate| super::sealed(of_nobody("partner-2048", certificate), &key);
     let cases = vec![
         ("trusted and clear", of_nobody("partner-2048", &trusted), VERIFIED),

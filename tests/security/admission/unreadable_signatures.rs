@@ -1,7 +1,7 @@
 //! A signature in an undocumented format is not by itself a reason to refuse a message.
 
 use connector_api::{Message, Value};
-use mqbridge::security::SignatureVersion;
+use mqbridge::internals::security::SignatureVersion;
 use msmq::wire::{MessageClass, SecurityItem, UserMessage};
 
 use super::fixture::{GuardedBridge, asking, text};
@@ -36,7 +36,7 @@ async fn an_unreadable_signature_is_delivered_as_unauthenticated_with_a_reason()
     // The reason why the signature was unreadable is stored with the message.
     setup.system.disconnect("away");
     setup.send(std::slice::from_ref(first)).await;
-    let counted = setup.figures().metrics.signatures;
+    let counted = setup.stats().metrics.signatures;
     assert_eq!(counted.last(), Some(&("unread", 5)), "{counted:?}");
     let setup = setup.restart().await;
     let arrived = setup.wait_for(5).await;

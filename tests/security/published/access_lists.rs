@@ -1,7 +1,7 @@
 //! Evaluating the send right in a queue's security descriptor.
 
-use mqbridge::directory::published::{BadDescriptor, access_list};
-use mqbridge::security::{AccessDenied, AccessList, Groups};
+use mqbridge::internals::directory::published::{BadDescriptor, access_list};
+use mqbridge::internals::security::{AccessDenied, AccessList, Groups};
 use msmq::wire::{Guid, SenderId, Sid};
 
 const ANNA: &str = "S-1-5-21-1-2-3-1104";

@@ -1,8 +1,8 @@
 //! Reading and writing the `MQUSERSIGNCERTS` structure.
 
 use bytes::Bytes;
-use mqbridge::directory::digest;
-use mqbridge::directory::published::{
+use mqbridge::internals::directory::digest;
+use mqbridge::internals::directory::published::{
     Malformed, add_sign_certificate, read_sign_certificates, write_sign_certificates,
 };
 use msmq::wire::Guid;

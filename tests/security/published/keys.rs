@@ -1,8 +1,8 @@
 //! Reading and writing the `MQDSPUBLICKEYS` structure.
 
-use mqbridge::directory::PublicKeys;
-use mqbridge::directory::published::{Malformed, read_public_keys, write_public_keys};
-use mqbridge::security::{Provider, PublicKey};
+use mqbridge::internals::directory::PublicKeys;
+use mqbridge::internals::directory::published::{Malformed, read_public_keys, write_public_keys};
+use mqbridge::internals::security::{Provider, PublicKey};
 
 use super::hex_file;
 

@@ -3,11 +3,11 @@
 use std::fs;
 
 use bytes::Bytes;
-use mqbridge::directory::PublicKeys;
-use mqbridge::directory::published::{
+use mqbridge::internals::directory::PublicKeys;
+use mqbridge::internals::directory::published::{
     access_list, read_public_keys, read_sign_certificates, write_public_keys, write_sign_certificates,
 };
-use mqbridge::security::{Groups, PublicKey};
+use mqbridge::internals::security::{Groups, PublicKey};
 use msmq::wire::{SenderId, Sid};
 use proptest::prelude::*;
 use test_support::{corpus, hex};

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use mqbridge::store::{Position, QueueId, Reader, Store, WritePolicy};
+use mqbridge::internals::store::{Position, QueueId, Reader, Store, WritePolicy};
 
 use super::{SenderSession, TRANSACTIONAL, catch_up, number};
 use crate::harness::memory_store::{MemoryDisk, NOW, SeededRng, block_on, memory, options};

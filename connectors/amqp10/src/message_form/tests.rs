@@ -114,7 +114,7 @@ proptest! {
 }
 
 #[test]
-fn the_standard_form_is_the_released_one() {
+fn the_standard_form_is_the_documented_one() {
     let headers = [("b", Value::Bytes(Bytes::from_static(b"\x01"))), ("l", Value::List(Vec::new()))];
     let headers = headers.into_iter().map(|(name, value)| (name.into(), value)).collect();
     let (message_id, correlation_id) = ("m".to_owned(), Some("7".to_owned()));

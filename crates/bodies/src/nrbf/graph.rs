@@ -17,7 +17,7 @@ pub(super) struct ObjectGraph<'a> {
     body: &'a [u8],
     classes: Vec<Class<'a>>,
     /// The objects, sorted by id.
-    places: Vec<ObjectLocation>,
+    locations: Vec<ObjectLocation>,
     root: i32,
     /// The remaining work budget. Without it, shared objects could make a small body take unbounded time.
     work: Cell<usize>,
@@ -60,10 +60,10 @@ impl<'a> ObjectGraph<'a> {
         if (major, minor) != (1, 0) {
             return unsupported(format!("the .NET binary data has version {major}.{minor} instead of 1.0"));
         }
-        let (classes, mut places) = scan(cursor, shape)?;
-        places.sort_unstable_by_key(|place| place.id);
-        if places.is_sorted_by(|a, b| a.id < b.id) {
-            let graph = Self { body, classes, places, root, work: Cell::new(0) };
+        let (classes, mut locations) = scan(cursor, shape)?;
+        locations.sort_unstable_by_key(|place| place.id);
+        if locations.is_sorted_by(|a, b| a.id < b.id) {
+            let graph = Self { body, classes, locations, root, work: Cell::new(0) };
             graph.reset_budget();
             return Ok(graph);
         }
@@ -97,7 +97,7 @@ impl<'a> ObjectGraph<'a> {
     }
 
     pub(super) fn objects(&self) -> usize {
-        self.places.len()
+        self.locations.len()
     }
 
     pub(super) fn root(&self) -> Result<Value<'a>, BodyDecodeError> {
@@ -105,25 +105,25 @@ impl<'a> ObjectGraph<'a> {
     }
 
     fn find(&self, id: i32) -> Result<usize, BodyDecodeError> {
-        self.places
+        self.locations
             .binary_search_by_key(&id, |place| place.id)
             .or_else(|_| malformed(format!("object {id} of the .NET binary data is missing")))
     }
 
     fn referenced(&self, id: i32) -> Result<Value<'a>, BodyDecodeError> {
         let object = self.find(id)?;
-        if self.places[object].shape != ObjectShape::Text {
+        if self.locations[object].shape != ObjectShape::Text {
             return Ok(Value::Object(object));
         }
         self.text(&mut self.cursor(object))
     }
 
     fn cursor(&self, object: usize) -> Cursor<'a> {
-        Cursor { body: self.body, at: self.places[object].start as usize }
+        Cursor { body: self.body, at: self.locations[object].start as usize }
     }
 
     pub(super) fn class(&self, object: usize) -> Option<&Class<'a>> {
-        match self.places[object].shape {
+        match self.locations[object].shape {
             ObjectShape::Class(class) => self.classes.get(class as usize),
             _ => None,
         }
@@ -173,7 +173,7 @@ impl<'a> ObjectGraph<'a> {
     }
 
     pub(super) fn array(&self, object: usize) -> Result<Option<(Array<'a>, Values<'_, 'a>)>, BodyDecodeError> {
-        if self.places[object].shape != ObjectShape::Array {
+        if self.locations[object].shape != ObjectShape::Array {
             return Ok(None);
         }
         let mut cursor = self.cursor(object);
@@ -244,7 +244,7 @@ impl<'a> Values<'_, 'a> {
                 // An inline class or array record. All their headers begin with the object id.
                 _ => {
                     let object = self.graph.find(self.cursor.int()?)?;
-                    self.cursor.at = self.graph.places[object].end as usize;
+                    self.cursor.at = self.graph.locations[object].end as usize;
                     Value::Object(object)
                 }
             });

@@ -34,12 +34,12 @@ pub(super) fn scan(cursor: Cursor, shape: JsonShape) -> Result<(Vec<Class>, Vec<
         shape,
         classes: Vec::new(),
         by_id: HashMap::new(),
-        places: Vec::new(),
+        locations: Vec::new(),
         open: Vec::new(),
         names: 0,
     };
     scanner.run()?;
-    Ok((scanner.classes, scanner.places))
+    Ok((scanner.classes, scanner.locations))
 }
 
 struct RecordScanner<'a> {
@@ -48,7 +48,7 @@ struct RecordScanner<'a> {
     classes: Vec<Class<'a>>,
     /// Class indexes by the id of the object that defined the class, which is how later objects refer to it.
     by_id: HashMap<i32, u32>,
-    places: Vec<ObjectLocation>,
+    locations: Vec<ObjectLocation>,
     /// The stack of classes and arrays whose values are being read.
     open: Vec<OpenContainer>,
     /// The number of classes and members declared so far.
@@ -78,7 +78,7 @@ impl RecordScanner<'_> {
                 return Ok(());
             };
             if open.read == open.size {
-                self.places[open.place].end = self.cursor.at as u32;
+                self.locations[open.place].end = self.cursor.at as u32;
                 self.open.pop();
                 continue;
             }
@@ -163,7 +163,7 @@ impl RecordScanner<'_> {
                 let id = self.cursor.int()?;
                 let start = self.cursor.at as u32;
                 self.cursor.text_bytes()?;
-                self.places.push(ObjectLocation { id, start, end: self.cursor.at as u32, shape: ObjectShape::Text });
+                self.locations.push(ObjectLocation { id, start, end: self.cursor.at as u32, shape: ObjectShape::Text });
                 Ok(())
             }
             record::CLASS_WITH_ID => {
@@ -205,8 +205,8 @@ impl RecordScanner<'_> {
         if self.open.len() == limits::DEPTH {
             return excessive(format!("objects in the .NET binary data are nested more than {} deep", limits::DEPTH));
         }
-        self.open.push(OpenContainer { place: self.places.len(), read: 0, size, kind });
-        self.places.push(ObjectLocation { id, start: start as u32, end: 0, shape });
+        self.open.push(OpenContainer { place: self.locations.len(), read: 0, size, kind });
+        self.locations.push(ObjectLocation { id, start: start as u32, end: 0, shape });
         Ok(())
     }
 }

@@ -16,7 +16,6 @@ mod driver;
 mod handler;
 mod label_counters;
 mod listener;
-mod local;
 mod peer;
 mod ping;
 mod pool;
@@ -41,7 +40,6 @@ pub use handler::{MessageHandler, SessionCloser, SessionHandler, SettlementHandl
 #[doc(hidden)]
 pub use label_counters::LabelCounters;
 pub use listener::Listener;
-pub use local::{LocalSession, LocalSessionError};
 pub use peer::{Peer, ReceivedMessage};
 pub use ping::PingResponder;
 pub use pool::{PeerLocation, RetrySchedule, SessionChoice, SessionPool, SessionPoolConfig, Unreachable};

@@ -21,8 +21,7 @@ pub struct PingResponder {
 
 impl PingResponder {
     /// Binds the address. `[::]` covers all addresses of this machine, including IPv4.
-    #[expect(clippy::unused_async, reason = "the released signature is async")]
-    pub async fn bind(address: SocketAddr) -> Result<Self, ListenError> {
+    pub fn bind(address: SocketAddr) -> Result<Self, ListenError> {
         let source = || io::Error::from(io::ErrorKind::AddrNotAvailable);
         Self::bind_all(&[address])?.pop().ok_or_else(|| ListenError { address, source: source() })
     }
@@ -141,7 +140,7 @@ mod tests {
 
     /// Returns a responder and a requester that has sent it a ping. Only a connected socket is told of errors.
     async fn pinged() -> (PingResponder, UdpSocket) {
-        let responder = PingResponder::bind((Ipv4Addr::LOCALHOST, 0).into()).await.unwrap();
+        let responder = PingResponder::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
         let requester = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         responder.socket.connect(requester.local_addr().unwrap()).await.unwrap();
         requester.send_to(&Ping::request(Guid::NULL, 1).encode(), responder.address).await.unwrap();

@@ -14,7 +14,7 @@ use crate::wire::{Guid, Malformed};
 #[derive(Clone, Debug)]
 pub struct Sessions {
     state: Arc<Mutex<RegistryState>>,
-    places: SessionLimits,
+    limits: SessionLimits,
     /// Signaled when a session opens. The peer's GUID selects one, so that a session does not wake thousands of tasks
     /// that wait for other machines.
     opened: Arc<[watch::Sender<()>; 256]>,
@@ -141,20 +141,20 @@ pub(super) struct SessionPermit {
 
 impl Sessions {
     /// Creates an empty registry with these limits.
-    pub fn new(places: SessionLimits) -> Self {
+    pub fn new(limits: SessionLimits) -> Self {
         let (state, tally, unsettled_bytes, turned_away) = Default::default();
         let opened = Arc::new(std::array::from_fn(|_| watch::Sender::default()));
-        Self { state, places, opened, tally, unsettled_bytes, turned_away }
+        Self { state, limits, opened, tally, unsettled_bytes, turned_away }
     }
 
     /// Returns the limits.
-    pub const fn places(&self) -> SessionLimits {
-        self.places
+    pub const fn limits(&self) -> SessionLimits {
+        self.limits
     }
 
     /// Returns whether one more incoming session would be accepted.
     pub fn has_room(&self) -> bool {
-        self.locked().accepted < self.places.open
+        self.locked().accepted < self.limits.open
     }
 
     /// Returns a snapshot of the open sessions.
@@ -187,7 +187,7 @@ impl Sessions {
     /// silent connections cannot lock out a real sender.
     pub(super) fn admit(&self) -> SessionPermit {
         let mut state = self.locked();
-        if state.pending.len() >= self.places.pending {
+        if state.pending.len() >= self.limits.pending {
             state.evict_oldest();
         }
         let number = state.next;

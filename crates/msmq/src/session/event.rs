@@ -42,17 +42,6 @@ pub struct Receipt {
     pub(super) number: u64,
 }
 
-impl Receipt {
-    /// A receipt for a message that came over no protocol session.
-    pub(crate) const fn local(number: u64) -> Self {
-        Self { session: u64::MAX, number }
-    }
-
-    pub(crate) const fn number(&self) -> u64 {
-        self.number
-    }
-}
-
 /// The outcome of a received message. The session acknowledges both: the protocol has the receiver discard a rejected
 /// message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

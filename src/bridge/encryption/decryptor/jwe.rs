@@ -41,7 +41,7 @@ impl BodyDecryptor {
         let (keyring, text) = (Arc::clone(&self.keyring()), text.clone());
         let decrypt = move || {
             let Some(jwe) = ReceivedJwe::read(&text) else { return JweOutcome::NoJwe };
-            match jwe.open_with_min_bits(&keyring, min_bits, &mut rand::rng()) {
+            match jwe.open(&keyring, min_bits, &mut rand::rng()) {
                 Ok(Some((jwe, key))) => JweOutcome::Decrypted(jwe, key),
                 Ok(None) => JweOutcome::ForOtherKey,
                 Err(why) => JweOutcome::Invalid(why),

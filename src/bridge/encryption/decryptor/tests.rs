@@ -35,7 +35,7 @@ const fn sender(last: u8, trust_level: SenderTrustLevel) -> DecryptionRequester 
 }
 
 fn decryptor(key: &PrivateKey) -> BodyDecryptor {
-    BodyDecryptor::new(Keyring::new(key), KeyCache::new(limits(100, 100)), CpuPool::new(1), Clock::start())
+    BodyDecryptor::new(Keyring::new(key), KeyCache::new(limits(100, 100), u64::MAX), CpuPool::new(1), Clock::start())
 }
 
 /// An RSA operation that started before its key was removed is neither joined nor cached.
@@ -70,7 +70,7 @@ async fn retiring_a_private_key_evicts_the_session_keys_it_decrypted() {
     );
     drop(next);
     assert_eq!(decryptor.decrypt(&body, &policy, DecryptionRequester::Route).await, Err(DecryptError::Closed.into()));
-    assert_eq!(decryptor.figures().cache.keys, 0);
+    assert_eq!(decryptor.stats().cache.keys, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,9 +87,9 @@ async fn suspect_senders_share_a_fifth_of_a_cpu_and_do_not_delay_others() {
     let (greedy, bad, good) =
         (sender(2, SenderTrustLevel::Good), sender(3, SenderTrustLevel::Suspect), sender(1, SenderTrustLevel::Good));
 
-    let (began, before) = (clock.now(), decryptor.figures().rsa_time);
+    let (began, before) = (clock.now(), decryptor.stats().rsa_time);
     tokio::join!(open(bad), open(greedy), open(greedy));
-    let (took, worked) = (clock.now() - began, decryptor.figures().rsa_time - before);
+    let (took, worked) = (clock.now() - began, decryptor.stats().rsa_time - before);
     assert!(took >= worked * (1 + SUSPECT_PAUSE_FACTOR), "{took:?} for {worked:?} of RSA");
 
     let suspects = async { tokio::join!(open(bad), open(greedy), open(greedy)) };
@@ -128,7 +128,7 @@ async fn a_sender_does_not_wait_for_a_suspect_sender_with_the_same_key() {
     }
     drop(permit);
     assert!(suspect.await.is_ok());
-    let cache = decryptor.figures().cache;
+    let cache = decryptor.stats().cache;
     assert_eq!((cache.rsa_operations, cache.hits + cache.joined + cache.misses), (1, 2), "each counts once");
 }
 
@@ -166,7 +166,7 @@ async fn a_thousand_machines_cost_one_rsa_operation_for_each_of_their_keys() {
     let file = format!("{}/tests/fixtures/vectors/keys/qm-local-512.pem", env!("CARGO_MANIFEST_DIR"));
     let key = PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap();
     let policy = CipherPolicy { min_key_bits: 512, ..CipherPolicy::default() };
-    let cache = KeyCache::new(limits(MACHINES as usize, KEYS));
+    let cache = KeyCache::new(limits(MACHINES as usize, KEYS), u64::MAX);
     let decryptor = BodyDecryptor::new(Keyring::new(&key), cache, CpuPool::new(2), Clock::start());
     let mut tasks = tokio::task::JoinSet::new();
     for machine in 0..MACHINES {
@@ -181,9 +181,9 @@ async fn a_thousand_machines_cost_one_rsa_operation_for_each_of_their_keys() {
         }
     }
     assert!(tasks.join_all().await.into_iter().all(|opened| opened));
-    let figures = decryptor.figures().cache;
-    assert_eq!((figures.rsa_operations, figures.misses), (4000, 4000));
-    assert_eq!(figures.hits + figures.joined, 4000 * (MESSAGES as u64 - 1));
-    assert!(figures.joined > 0, "none came at the same time");
-    assert_eq!((figures.machines, figures.keys, figures.evictions), (1000, 4000, 0));
+    let stats = decryptor.stats().cache;
+    assert_eq!((stats.rsa_operations, stats.misses), (4000, 4000));
+    assert_eq!(stats.hits + stats.joined, 4000 * (MESSAGES as u64 - 1));
+    assert!(stats.joined > 0, "none came at the same time");
+    assert_eq!((stats.machines, stats.keys, stats.evictions), (1000, 4000, 0));
 }

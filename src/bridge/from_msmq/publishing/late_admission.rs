@@ -33,7 +33,7 @@ pub(super) enum NotForwarded {
 
 /// The refusal of such a message. It is reported once the message is set aside, because that may take many attempts.
 pub(crate) struct LateRefusal {
-    pub(super) terms: RefusalCode,
+    pub(super) code: RefusalCode,
     pub(super) diagnosis: RefusalDiagnosis,
     id: MessageId,
     sender: Option<String>,
@@ -85,7 +85,7 @@ fn refused(rejection: &Rejection, message: &UserMessage, route: &RouteEntry) -> 
     let mut diagnosis = RefusalDiagnosis::of(rejection, message, Some(&route.config));
     diagnosis.reason = shortened(diagnosis.reason);
     NotForwarded::Refused(Box::new(LateRefusal {
-        terms: rejection.terms(),
+        code: rejection.code(),
         diagnosis,
         id: message.id(),
         sender: message.security.as_ref().and_then(sender_id),
@@ -95,14 +95,14 @@ fn refused(rejection: &Rejection, message: &UserMessage, route: &RouteEntry) -> 
 impl LateRefusal {
     /// Logs and counts the refusal. `queue` is where the store keeps the message.
     pub(super) fn report(&self, route: &RouteEntry, counters: &Counters, queue: Option<&str>) {
-        let Self { terms, diagnosis, id, sender } = self;
+        let Self { code, diagnosis, id, sender } = self;
         let fate = Fate::Kept { queue, reason: &diagnosis.reason };
         counters.refusal_causes.note(&route.config.name, &diagnosis.cause, None, fate);
-        counters.rejected(&route.config.name, terms.reason, terms.class);
+        counters.rejected(&route.config.name, code.reason, code.class);
         let (cause, remedy) = diagnosis.cause.in_words();
         tracing::warn!(
             event = "message_refused", route = %route.config.name, queue = %route.queue_name, source_machine = %id.source,
-            message_id = %id, sender_id = sender.as_deref(), class = %terms.class, outcome = terms.reason,
+            message_id = %id, sender_id = sender.as_deref(), class = %code.class, outcome = code.reason,
             reason = %diagnosis.reason, "message failed, and is kept: {cause} -> {remedy}"
         );
     }

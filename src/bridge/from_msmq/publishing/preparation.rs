@@ -85,7 +85,7 @@ impl<'a> PublishPreparer<'a> {
         admission: &'a LateAdmission,
     ) -> Result<Self, ReencryptError> {
         let reencryption = match &route.handling {
-            BodyHandling::NonTransparent { resealer: Some(reencryptor), .. } => {
+            BodyHandling::NonTransparent { reencryptor: Some(reencryptor), .. } => {
                 Some((reencryptor, reencryptor.key().await?))
             }
             _ => None,
@@ -200,7 +200,7 @@ impl<'a> PublishPreparer<'a> {
         let message = packet.message();
         let body = match &self.route.handling {
             BodyHandling::Transparent => return Ok((ForwardedBody::AsItCame, ConversionResult::AsIs)),
-            BodyHandling::NonTransparent { opener: decryptor, ciphers, .. } => {
+            BodyHandling::NonTransparent { decryptor, ciphers, .. } => {
                 // While a message stays in memory, the plaintext from its admission is still there.
                 match ClearBody::of(message).or_else(|| self.route.decrypted.take(stored.position)) {
                     Some(body) => body,
@@ -243,7 +243,7 @@ impl<'a> PublishPreparer<'a> {
         match why {
             NotForwarded::Later(reason) => StepError::Later(Fault::plain(FaultKind::Other, reason)),
             NotForwarded::Refused(refusal) => StepError::Undeliverable {
-                class: refusal.terms.class,
+                class: refusal.code.class,
                 reason: refusal.diagnosis.reason.clone(),
                 destination: &self.route.config.refused,
                 refusal: Some(refusal),

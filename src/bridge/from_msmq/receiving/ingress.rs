@@ -30,7 +30,7 @@ use crate::telemetry::warnings::NO_COPY;
 
 /// Entry point for incoming messages: runs the admission checks, stores admitted messages and acknowledges them.
 #[derive(Clone)]
-pub struct Ingress {
+pub(crate) struct Ingress {
     pub(crate) services: Arc<Services>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) acknowledger: Acknowledger,

@@ -46,7 +46,7 @@ impl Ingress {
         if let Some(sequence) = checked.sequence.filter(|_| report.rejection.takes_its_turn()) {
             self.refuse_in_sequence(checked, &sequence, report, copy, stream);
         } else {
-            let answers = self.companions(message, report.rejection.terms().class, *peer);
+            let answers = self.companions(message, report.rejection.code().class, *peer);
             self.refuse(checked, answers, report, copy, stream);
         }
     }
@@ -63,20 +63,20 @@ impl Ingress {
     fn leave_with_sender(&self, checked: CheckedMessage, sequence: InSequence, rejection: &Rejection, stream: &Stream) {
         let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, verdict, now, .. } = checked;
         let MessageLogFields { peer, id, destination, .. } = MessageLogFields::of(&message, peer);
-        let terms = rejection.terms();
+        let code = rejection.code();
         let cause = RefusalDiagnosis::of(rejection, &message, None).cause;
         self.services.counters.refusal_causes.note("", &cause, Some(peer), Fate::LeftWithSender);
-        self.services.counters.rejected("", terms.reason, terms.class);
+        self.services.counters.rejected("", code.reason, code.class);
         if self.admission.left_behind.note(peer, &destination, || verdict.session_end()) {
             tracing::warn!(
                 event = "message_left_with_sender", queue = %destination, peer = %peer, source_machine = %id.source,
-                message_id = %id, outcome = terms.reason, reason = %rejection,
+                message_id = %id, outcome = code.reason, reason = %rejection,
                 "a transactional message is addressed to another machine; the sender keeps it and all later ones"
             );
         } else {
             tracing::debug!(
                 event = "message_left_with_sender", queue = %destination, peer = %peer, source_machine = %id.source,
-                message_id = %id, outcome = terms.reason, reason = %rejection,
+                message_id = %id, outcome = code.reason, reason = %rejection,
                 "a further transactional message addressed to another machine stays with its sender"
             );
         }
@@ -96,7 +96,7 @@ impl Ingress {
     ) -> Result<(Option<Letter>, Keeping), StoreError> {
         let CheckedMessage { arrival: ReceivedMessage { message, frame, peer }, now, .. } = checked;
         let letter = |row: NewMessage, origin: String| {
-            let (class, reason) = (report.rejection.terms().class.0, shortened(report.diagnosis.reason.clone()));
+            let (class, reason) = (report.rejection.code().class.0, shortened(report.diagnosis.reason.clone()));
             let duplicate_key = Some(duplicate_key(message, peer.address.ip()));
             let row = NewMessage { duplicate_key, sent_time: message.user.sent_time, ..row };
             Box::new((row, SetAside { origin: shortened(origin), class, reason, at: *now }))
@@ -177,7 +177,7 @@ impl Ingress {
         let (ReceivedMessage { message, peer, .. }, sequence) = (&checked.arrival, *sequence);
         let queue = order_queue(sequence.key.source, self.admission.addressed_computer(message));
         self.acknowledger.outgoing.note_requester(&queue, peer.address.ip());
-        let class = report.rejection.terms().class;
+        let class = report.rejection.code().class;
         // If the sender cannot be notified, the sequence must not advance. The copy is kept nevertheless, because the
         // order acknowledgment of a later message may cover this one.
         let Some(companions) = self.acknowledger.all_at_once(message, class, peer.local.ip(), sequence.from) else {

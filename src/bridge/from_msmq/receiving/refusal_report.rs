@@ -48,7 +48,7 @@ impl RefusalReport {
     /// Reports a refusal that the sender is about to get the acknowledgment for.
     pub(super) fn refused(&self, services: &Services, keeping: Keeping, letter: LetterOutcome) {
         let Self { fields: MessageLogFields { peer, id, destination, sender }, rejection, diagnosis, .. } = self;
-        let (route, terms) = (self.route_name(), rejection.terms());
+        let (route, code) = (self.route_name(), rejection.code());
         let account = self.route.as_ref().map_or(Account::Route(String::new()), |route| Account::Queue(route.queue));
         if letter != LetterOutcome::Duplicate {
             services.balances.accepted(account.clone());
@@ -62,12 +62,12 @@ impl RefusalReport {
         let fate =
             if kept_in.is_some() { Fate::Kept { queue: kept_in, reason: &diagnosis.reason } } else { Fate::Discarded };
         counters.refusal_causes.note(route.unwrap_or_default(), &diagnosis.cause, Some(*peer), fate);
-        counters.rejected(route.unwrap_or_default(), terms.reason, terms.class);
+        counters.rejected(route.unwrap_or_default(), code.reason, code.class);
         counters.taps.offer(route.unwrap_or_default(), || tap::refused(*id, destination, rejection.to_string()));
         let (cause, remedy) = diagnosis.cause.in_words();
         tracing::warn!(
             event = "message_refused", route, queue = %destination, peer = %peer, source_machine = %id.source,
-            message_id = %id, sender_id = sender.as_deref(), class = %terms.class, outcome = terms.reason,
+            message_id = %id, sender_id = sender.as_deref(), class = %code.class, outcome = code.reason,
             reason = %diagnosis.reason, kept_in, replay,
             "message failed ({}): {cause} -> {remedy}", if kept_in.is_some() { "can be replayed" } else { "discarded" }
         );
@@ -77,7 +77,7 @@ impl RefusalReport {
                 self.route.iter().for_each(|route| route.counters.dead_lettered());
                 tracing::warn!(
                     event = "message_dead_lettered", route, queue = DEAD_LETTERS, source_machine = %id.source,
-                    message_id = %id, class = %terms.class, reason = %diagnosis.reason, replay,
+                    message_id = %id, class = %code.class, reason = %diagnosis.reason, replay,
                     "failed message moved to {DEAD_LETTERS}, as the sender requested"
                 );
             }

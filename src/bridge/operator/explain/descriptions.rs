@@ -20,9 +20,9 @@ pub(super) fn line(what: &str, is: impl Into<String>) -> ExplanationRow {
 
 impl ExplanationRow {
     fn otherwise(mut self, rejection: &Rejection) -> Self {
-        let terms = rejection.terms();
-        self.class = Some(terms.class.to_string());
-        self.outcome = Some(terms.reason.to_owned());
+        let code = rejection.code();
+        self.class = Some(code.class.to_string());
+        self.outcome = Some(code.reason.to_owned());
         self
     }
 }

@@ -29,7 +29,7 @@ pub(crate) use self::breakdown::{Breakdown, Extremes};
 use self::memory::MemoryMedium;
 pub use self::protection::ExampleEncryption;
 pub(crate) use self::rehearsal::{Rehearsal, RehearsalFindings, RehearsedMessage};
-pub use self::stored::StoredNames;
+pub(crate) use self::stored::StoredNames;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
 use crate::bridge::routes::admission::Admission;
@@ -51,7 +51,7 @@ use crate::bridge::translate::{
     ForwardedBody, ProcessedBody, add_pulled_headers, address_reply, example_to_amqp, mark_decrypted,
 };
 use crate::config::{Accepts, Config, Destination, ReturnRoute, TargetForm, check_sendable};
-use crate::directory::{Directory, PathName, Unavailable};
+use crate::directory::{CacheMode, Directory, PathName, Unavailable};
 use crate::security::{ClearBody, Keyring, SendKeyCache};
 use crate::store::{Requester, Store, StoreError, StoreOptions};
 
@@ -334,7 +334,7 @@ impl Explainer {
             if let (None, Some(directory)) = (known, of_file) {
                 let machine = route.owner(&config.queue_manager.name).to_owned();
                 let path = PathName { machine, queue: route.from.queue.clone() };
-                known = directory.queue_by_path(&path).await?.and_then(|queue| queue.private_id);
+                known = directory.queue_by_path(&path, CacheMode::Cached).await?.and_then(|queue| queue.private_id);
             }
             if route.from.private_id.is_none() && known.is_none() {
                 unnumbered.insert(route.name.clone());
@@ -359,7 +359,7 @@ impl Explainer {
                 routes.foreign().learn_guids(directory.as_ref()).await;
                 for route in routes.entries() {
                     // A failed lookup is reported later, when a message is explained.
-                    let _ = route.ask(directory.as_ref(), false, clock).await;
+                    let _ = route.ask(directory.as_ref(), CacheMode::Cached, clock).await;
                 }
             }
             Some(directory) => {
@@ -646,8 +646,8 @@ impl Explainer {
 
 impl ExampleOutcome {
     fn refused(rejection: &Rejection) -> Self {
-        let terms = rejection.terms();
-        Self::Refused { class: terms.class.to_string(), outcome: terms.reason.to_owned(), why: rejection.to_string() }
+        let code = rejection.code();
+        Self::Refused { class: code.class.to_string(), outcome: code.reason.to_owned(), why: rejection.to_string() }
     }
 }
 
@@ -659,7 +659,7 @@ fn elsewhere(name: &FormatName, way: RemoteDestination, rejection: &Rejection) -
         example: None,
         notes: std::iter::once(format!(
             "a message sent to this bridge under this name fails as {}: {rejection}",
-            rejection.terms().class
+            rejection.code().class
         ))
         .chain(left_with_sender(rejection))
         .collect(),

@@ -8,7 +8,7 @@ use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::bridge::security_checks::{NotAdmitted, SecurityChecker};
-use crate::directory::{UserDetail, UserQuery};
+use crate::directory::{CacheMode, UserDetail, UserQuery};
 use crate::security::{Cipher, DecryptError, HashAlgorithm, Provider, WrongOwner};
 
 /// The cipher and the hash algorithm that Windows chooses.
@@ -66,7 +66,7 @@ impl Explainer {
                 let directory = checker.directory();
                 let user = match directory {
                     Some(directory) => {
-                        directory.user_for(&UserQuery::by_sid(&sid, UserDetail::Certificates), false).await?
+                        directory.user(&UserQuery::by_sid(&sid, UserDetail::Certificates), CacheMode::Cached).await?
                     }
                     None => None,
                 };

@@ -72,8 +72,8 @@ mod tests {
 
     #[test]
     fn every_refusal_has_a_cause_and_a_remedy() {
-        for terms in RefusalCode::ALL.iter().chain([&RefusalCode::UNSENDABLE]) {
-            assert!(explain_refusal(terms.reason).is_some(), "{}", terms.reason);
+        for code in RefusalCode::ALL.iter().chain([&RefusalCode::UNSENDABLE]) {
+            assert!(explain_refusal(code.reason).is_some(), "{}", code.reason);
         }
     }
 }

@@ -232,8 +232,8 @@ pub struct PrivateKeyStatus {
 }
 
 impl KeyCacheStatus {
-    pub(crate) fn new(figures: &DecryptionStats) -> Self {
-        let DecryptionStats { cache, rsa_time, private_keys } = figures;
+    pub(crate) fn new(stats: &DecryptionStats) -> Self {
+        let DecryptionStats { cache, rsa_time, private_keys } = stats;
         let KeyCacheStats { hits, misses, joined, evictions, rsa_operations, machines, keys } = *cache;
         Self {
             machines: machines as u64,

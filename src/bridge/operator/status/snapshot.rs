@@ -62,7 +62,7 @@ impl BridgeView {
             sessions: sessions.collect(),
             directory: self.directory.as_ref().map(|directory| DirectoryStatus::new(directory.condition(), now)),
             connectors: self.connectors(&active, audience),
-            key_cache: KeyCacheStatus::new(&self.decryptor.figures()),
+            key_cache: KeyCacheStatus::new(&self.decryptor.stats()),
             problems: self.problems(audience),
             pulls: self.pulls(),
             balances: self.balances(),
@@ -88,7 +88,7 @@ impl BridgeView {
             stalled: self.stalled_seconds(&queues),
             queues,
             outward: counters.outward.read(),
-            session_limit: self.sessions.places().open,
+            session_limit: self.sessions.limits().open,
             pending_connections: self.sessions.pending(),
             session_counts: self.sessions.tally(),
             signatures: counters.signatures.read(),
@@ -232,11 +232,11 @@ fn messages_of<'a>(queues: impl Iterator<Item = &'a QueueStatus>, kind: QueueKin
 /// occurred. Removed routes are omitted.
 fn possible_refusals(active_routes: &ActiveRoutes, refused: &BTreeMap<Refusal, u64>) -> BTreeMap<Refusal, u64> {
     let of_msmq = active_routes.routes.entries().iter().map(|route| route.config.name.as_str()).chain([""]);
-    let refusals = of_msmq.flat_map(|route| RefusalCode::ALL.iter().map(move |terms| (route, terms)));
+    let refusals = of_msmq.flat_map(|route| RefusalCode::ALL.iter().map(move |code| (route, code)));
     let of_foreign =
         active_routes.return_routes.iter().map(|route| (route.config.name.as_str(), &RefusalCode::UNSENDABLE));
-    let possible = refusals.chain(of_foreign).map(|(route, terms)| {
-        let refusal = Refusal { route: route.to_owned(), reason: terms.reason, class: terms.class };
+    let possible = refusals.chain(of_foreign).map(|(route, code)| {
+        let refusal = Refusal { route: route.to_owned(), reason: code.reason, class: code.class };
         let count = refused.get(&refusal).copied().unwrap_or(0);
         (refusal, count)
     });

@@ -252,8 +252,8 @@ impl Summaries {
 
     /// Logs the key cache statistics, if they have changed.
     fn log_keys(&mut self, view: &BridgeView) {
-        let figures = view.decryptor.figures();
-        let cache = &figures.cache;
+        let stats = view.decryptor.stats();
+        let cache = &stats.cache;
         let opened = cache.hits + cache.joined + cache.misses + cache.rsa_operations;
         let urgency = self.urgency(opened.saturating_sub(self.opened.reported), 0);
         if self.opened.advance(opened, self.elapsed, urgency).is_some() {
@@ -263,7 +263,7 @@ impl Summaries {
                 key_cache_misses = cache.misses,
                 key_cache_evictions = cache.evictions,
                 rsa_operations = cache.rsa_operations,
-                rsa_seconds = figures.rsa_time.as_secs_f64(),
+                rsa_seconds = stats.rsa_time.as_secs_f64(),
                 key_cache_machines = cache.machines,
                 key_cache_keys = cache.keys,
                 most_misses = view.decryptor.most_misses(),

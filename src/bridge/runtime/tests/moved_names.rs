@@ -17,8 +17,8 @@ const QUEUE: &str = r"DIRECT=OS:win01\private$\q";
 async fn reload(bridge: &Bridge, setup: &Setup) {
     let config = crate::config::load(&setup.config(), |_| None).unwrap();
     let input = ReloadInput { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
-    let plan = bridge.refit().plan(input).await.unwrap();
-    assert!(bridge.refit().carry_out(plan).await.unwrap().routes.is_empty());
+    let plan = bridge.reloader().plan(input).await.unwrap();
+    assert!(bridge.reloader().carry_out(plan).await.unwrap().routes.is_empty());
     // Lets the lookups run.
     tokio::task::yield_now().await;
 }

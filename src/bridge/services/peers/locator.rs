@@ -13,7 +13,7 @@ use super::resolve;
 use super::return_addresses::ReturnAddresses;
 use crate::config::{Addresses, Config};
 use crate::directory::registration::computer_name;
-use crate::directory::{Directory, Host, Machine, MachineAddress, PathName, Unavailable, optional_machine};
+use crate::directory::{CacheMode, Directory, Host, Machine, MachineAddress, PathName, Unavailable, optional_machine};
 
 /// The port of every MSMQ machine (MS-MQQB 2.1.1).
 const PORT: u16 = 1801;
@@ -336,7 +336,7 @@ impl Locator {
         }
         let path = PathName { machine: machine.name.clone(), queue: direct.queue.clone() };
         let queue = match &self.directory {
-            Some(directory) => directory.queue_by_path(&path).await?,
+            Some(directory) => directory.queue_by_path(&path, CacheMode::Cached).await?,
             None => None,
         };
         if let Some(queue) = queue {
@@ -379,7 +379,7 @@ impl Locator {
 
     pub(super) async fn machine_by_guid(&self, guid: Guid) -> Result<Option<Arc<Machine>>, Unavailable> {
         match &self.directory {
-            Some(directory) => directory.machine_by_guid(guid).await,
+            Some(directory) => directory.machine_by_guid(guid, CacheMode::Cached).await,
             None => Ok(None),
         }
     }

@@ -169,7 +169,7 @@ impl Preparer {
         let config = &self.route.config;
         let (now, own_queues) = (self.parts.services.clock.unix_now(), self.parts.own_queues.now());
         let leads_to = &own_queues.of_connector(&config.from.connector);
-        let world = TranslationContext { fresh, now, acks: &self.parts.acks, leads_to };
+        let context = TranslationContext { fresh, now, acks: &self.parts.acks, leads_to };
         check_mode(&incoming.headers, config.protection).map_err(|why| not_transparent(&why, incoming))?;
         let (opened, jwe) = jose::decrypted(incoming, config, &self.parts.decryptor).await?;
         let is_decrypted = sender_protection::is_decrypted(incoming, config, jwe);
@@ -179,20 +179,21 @@ impl Preparer {
         let own_request = without_copied_response_queue(incoming, config, &own_queues);
         let incoming = own_request.as_ref().unwrap_or(incoming);
         let Translated { destination, mut message } =
-            returned(incoming, &self.route, &world, &own_queues).map_err(|why| unsendable(&why))?;
+            returned(incoming, &self.route, &context, &own_queues).map_err(|why| unsendable(&why))?;
         if is_decrypted && !message.is_encrypted() {
             self.check_decrypted()?;
         }
         // An id with the bridge's own GUID could collide with one that it assigns.
-        if message.id().source == world.fresh.source || !self.keep_id(number, incoming, &message, &destination).await {
-            renumber(&mut message, world.fresh);
+        if message.id().source == context.fresh.source || !self.keep_id(number, incoming, &message, &destination).await
+        {
+            renumber(&mut message, context.fresh);
         }
         if let Some(id) = GuidId::in_correlation(message.properties.correlation_id) {
             // Boxed, so that its size does not add to the future of every other message.
             Box::pin(self.correlate_by_guid(id, incoming, &destination, &mut message)).await?;
         }
         let signature_risk = self.check_signature(incoming, &mut message)?;
-        let request = self.track_request(incoming, &destination, &mut message, world.fresh);
+        let request = self.track_request(incoming, &destination, &mut message, context.fresh);
         let (message, packet) = self.protect(Box::new(message), &destination).await?;
         // Only a replay may stop before it asks for the queue, which makes the same check.
         if number.is_none() {

@@ -42,7 +42,7 @@ struct DirectAckTarget {
     queue: Arc<OutgoingQueue>,
     session_handle: SessionHandle,
     /// Indices of this target's acknowledgments in the batch.
-    places: Vec<usize>,
+    indices: Vec<usize>,
 }
 
 impl Acknowledger {
@@ -56,7 +56,7 @@ impl Acknowledger {
             if let Some(number) = self.way(&mut ways, acknowledgment.queue, began) {
                 *word = DirectAckState::Sent(number);
                 if let Some(way) = ways.get_mut(number) {
-                    way.places.push(place);
+                    way.indices.push(place);
                 }
             }
         }
@@ -108,7 +108,7 @@ impl Acknowledger {
         }
         let queue = self.outgoing.by_number(id.number()).filter(|queue| is_order_queue(&queue.name))?;
         let session_handle = queue.session_handle().get(now, self.return_addresses.ip_for_queue(&queue.name))?;
-        ways.push(DirectAckTarget { id, queue, session_handle, places: Vec::new() });
+        ways.push(DirectAckTarget { id, queue, session_handle, indices: Vec::new() });
         Some(ways.len() - 1)
     }
 
@@ -126,7 +126,7 @@ impl DirectAckTarget {
     /// Sends this target's acknowledgments. If the session ends, the remaining ones get no receipt.
     async fn say(&self, acknowledgments: &[NewMessage], acknowledged: &mpsc::UnboundedSender<u64>) {
         for (place, acknowledgment) in
-            self.places.iter().filter_map(|place| Some((*place, acknowledgments.get(*place)?)))
+            self.indices.iter().filter_map(|place| Some((*place, acknowledgments.get(*place)?)))
         {
             let send_request = SendRequest {
                 token: place as u64,

@@ -32,7 +32,7 @@ use crate::store::{NewMessage, QueueId, ReturnAddress};
 /// Builds and addresses acknowledgment messages (MS-MQQB 3.1.7.15), so that they can be stored in the same transaction
 /// as the change they report.
 #[derive(Clone, Debug)]
-pub struct Acknowledger {
+pub(crate) struct Acknowledger {
     pub(crate) admission: Arc<Admission>,
     pub(crate) outgoing: OutgoingQueues,
     pub(crate) ordinals: MessageIdAllocator,
@@ -56,7 +56,7 @@ impl Acknowledger {
     ///
     /// A negative final acknowledgment is always sent. A positive one is sent only on request (MS-MQQB 3.1.7.2.2);
     /// other senders delete the message on the order acknowledgment.
-    pub fn all(&self, message: &UserMessage, class: MessageClass, called: IpAddr) -> Vec<NewMessage> {
+    pub(crate) fn all(&self, message: &UserMessage, class: MessageClass, called: IpAddr) -> Vec<NewMessage> {
         let final_ack = self.final_ack(message, class, None);
         self.companion(message, class, called).into_iter().chain(final_ack).collect()
     }
@@ -64,7 +64,7 @@ impl Acknowledger {
     /// Builds all acknowledgments for a transactional message that is refused on arrival from the address `from`. They
     /// use the smaller quota, because any peer can cause them. Returns `None` if the final acknowledgment cannot be
     /// sent.
-    pub fn all_at_once(
+    pub(crate) fn all_at_once(
         &self,
         message: &UserMessage,
         class: MessageClass,
@@ -115,7 +115,7 @@ impl Acknowledger {
     }
 
     /// Builds the arrival report for a traced message. Returns `None` if it is not traced or the report cannot be sent.
-    pub fn report(&self, message: &UserMessage) -> Option<NewMessage> {
+    pub(crate) fn report(&self, message: &UserMessage) -> Option<NewMessage> {
         let to = report_queue(message)?;
         let not_sent = |reason: &dyn std::fmt::Display| {
             tracing::debug!(
@@ -187,7 +187,7 @@ impl Acknowledger {
 
     /// Builds the administration acknowledgment of this class, if the sender requested it and named a usable queue.
     /// `called` is the local address that the sender connected to.
-    pub fn companion(&self, message: &UserMessage, class: MessageClass, called: IpAddr) -> Option<NewMessage> {
+    pub(crate) fn companion(&self, message: &UserMessage, class: MessageClass, called: IpAddr) -> Option<NewMessage> {
         if !acks::is_requested(message, class) || (is_insecure(class) && !self.insecure_nacks) {
             return None;
         }

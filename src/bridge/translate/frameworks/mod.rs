@@ -49,11 +49,6 @@ impl FrameworkHeaders {
         }
     }
 
-    /// Returns the number of headers.
-    pub const fn len(&self) -> usize {
-        self.0.len()
-    }
-
     /// Returns whether there are no headers.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()

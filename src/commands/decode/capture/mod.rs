@@ -87,9 +87,6 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// The standard MSMQ port, 1801.
-    pub const STANDARD: Self = Self { session: 1801 };
-
     const fn is(self, port: u16) -> bool {
         port == self.session || port == Ping::PORT
     }

@@ -38,11 +38,11 @@ struct SpecAnswer {
 }
 
 impl SpecReport {
-    pub(super) fn add(&mut self, piece: &DecodedRange, from: Option<IpAddr>, looking: &DecodeOptions) {
+    pub(super) fn add(&mut self, piece: &DecodedRange, from: Option<IpAddr>, options: &DecodeOptions) {
         match &piece.content {
             Content::Packet(packet, _) => {
                 self.packets += 1;
-                for (question, reading) in questions::answers(packet, looking) {
+                for (question, reading) in questions::answers(packet, options) {
                     self.answers.entry(question).or_default().add(from, reading);
                 }
             }
@@ -54,7 +54,7 @@ impl SpecReport {
         }
     }
 
-    pub(super) fn said(mut self) -> CommandOutput {
+    pub(super) fn output(mut self) -> CommandOutput {
         let mut text = format!(
             "{}. The manual explains the numbers under \"How the specification was read\".\n",
             counted(self.packets, "packet")

@@ -68,12 +68,12 @@ pub(super) const QUESTIONS: &[(&str, &str, AnswerRule)] = &[
 ];
 
 /// Returns one packet's answers, each with the index of its question.
-pub(super) fn answers(packet: &Packet, looking: &DecodeOptions) -> Vec<(usize, String)> {
+pub(super) fn answers(packet: &Packet, options: &DecodeOptions) -> Vec<(usize, String)> {
     let message = if let Packet::User(message) = packet { Some(message.as_ref()) } else { None };
-    let mut body = message.and_then(|message| looking.open(message)).and_then(Result::ok);
+    let mut body = message.and_then(|message| options.open(message)).and_then(Result::ok);
     let signature = message.zip(body.as_mut()).map(|(message, body)| Authenticity::of(message, body, &ANY_SIGNATURE));
     let closed =
-        if looking.keys.is_some() { "unknown: the key does not decrypt the body" } else { "unknown without --key" };
+        if options.keys.is_some() { "unknown: the key does not decrypt the body" } else { "unknown without --key" };
     let answer = |ask: &AnswerRule| match ask {
         AnswerRule::Packet(ask) => ask(packet),
         AnswerRule::Message(ask) => ask(message?),

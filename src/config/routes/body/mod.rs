@@ -13,7 +13,7 @@ use crate::config::reading::raw::Section;
 
 /// How a route converts bodies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BodyConversion<Form> {
+pub(crate) struct BodyConversion<Form> {
     /// The target format (`to.body`).
     pub form: Form,
     /// What to do if conversion fails (`to.body_policy`).
@@ -22,7 +22,7 @@ pub struct BodyConversion<Form> {
 
 /// What happens to a message whose body can't be converted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum BodyPolicy {
+pub(crate) enum BodyPolicy {
     /// Forward the message with its body unchanged.
     Pass,
     /// Let the message fail, so that it can be replayed.

@@ -91,7 +91,7 @@ impl Model {
         self.machines.retain(|machine| now < machine.last_used + LIFETIME);
     }
 
-    fn figures(&self) -> KeyCacheStats {
+    fn stats(&self) -> KeyCacheStats {
         KeyCacheStats {
             hits: self.hits,
             evictions: self.evictions,
@@ -141,7 +141,7 @@ proptest! {
     ) {
         let (machines, keys_per_machine) = (max_machines.try_into().unwrap(), max_keys.try_into().unwrap());
         let limits = CacheLimits { machines, keys_per_machine, lifetime: Duration::from_millis(LIFETIME) };
-        let cache = KeyCache::with_memory(limits, max_bytes as u64);
+        let cache = KeyCache::new(limits, max_bytes as u64);
         let (mut model, mut now) = (Model { max_machines, max_keys, max_bytes, ..Model::default() }, 0);
         for step in steps {
             now += 1;
@@ -167,7 +167,7 @@ proptest! {
                     model.evictions += model.machines.drain(..).map(|machine| machine.keys.len() as u64).sum::<u64>();
                 }
             }
-            prop_assert_eq!(cache.figures(), model.figures());
+            prop_assert_eq!(cache.stats(), model.stats());
             prop_assert_eq!((usage(&cache).machines, usage(&cache).bytes), (model.machines.len(), bytes(&model.machines)));
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use mqbridge::bridge::RouteBalance;
+use mqbridge::internals::bridge::RouteBalance;
 use msmq::wire::{TxSequenceId, UserMessage};
 
 use super::site::{MISTYPED_QUEUE, OUTWARD, Site};

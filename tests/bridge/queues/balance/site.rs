@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use mqbridge::bridge::QueueStatus;
+use mqbridge::internals::bridge::QueueStatus;
 use test_support::machine::FakeQueueManager;
 use test_support::wait::TIMEOUT;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use connector_api::IncomingMessage;
 use connector_api::memory::PublishResponse;
-use mqbridge::bridge::{QueueError, Selector};
-use mqbridge::store::StoreError;
+use mqbridge::internals::bridge::{QueueError, Selector};
+use mqbridge::internals::store::StoreError;
 use msmq::wire::{
     DeliveryMode, FinalAckBody, MessageClass, MessageId, OrderAckBody, QueueField, UserMessage, WideText,
 };

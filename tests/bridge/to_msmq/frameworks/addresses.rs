@@ -1,7 +1,7 @@
 //! `to.translate_addresses`: the table that follows from the routes.
 
 use connector_api::IncomingMessage;
-use mqbridge::config::Framework::{NServiceBus, Rebus};
+use mqbridge::internals::config::Framework::{NServiceBus, Rebus};
 use msmq::wire::{SecurityHeader, SecurityItem, UserMessage};
 use test_support::remote_read::RemoteReadServer;
 

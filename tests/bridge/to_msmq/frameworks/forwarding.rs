@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use connector_api::{IncomingMessage, Value};
-use mqbridge::config::Framework::{NServiceBus, Rebus};
+use mqbridge::internals::config::Framework::{NServiceBus, Rebus};
 use msmq::wire::{Guid, QueueField, UserMessage};
 
 use super::round_trip::{NSERVICEBUS, RoundTrip, TRACEPARENT, extension, packed, republished, text, with};

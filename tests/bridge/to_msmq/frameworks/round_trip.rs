@@ -1,8 +1,8 @@
 //! A bridge through which a test sends single messages to the broker, and back.
 
 use connector_api::{IncomingMessage, Message, Value};
-use mqbridge::bridge::translate::frameworks::{FrameworkHeaders, read, write};
-use mqbridge::config::Framework;
+use mqbridge::internals::bridge::translate::frameworks::{FrameworkHeaders, read, write};
+use mqbridge::internals::config::Framework;
 use msmq::wire::{Guid, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::wait::until;

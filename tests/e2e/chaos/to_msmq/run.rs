@@ -137,7 +137,7 @@ impl<'a> ChaosRun<'a> {
             *faults.entry(format!("{fault:?}")).or_default() += 1;
         }
         let ReceiverState { discarded, final_acks_sent, .. } = *self.world.receiver.state();
-        let figures = [
+        let stats = [
             ("messages", self.world.queue.published),
             ("lost", audit.lost.len() as u32),
             ("out of order", audit.overtaken.len() as u32),
@@ -149,6 +149,6 @@ impl<'a> ChaosRun<'a> {
             ("faults", self.faults.len() as u32),
             ("seconds", self.began.elapsed().as_secs() as u32),
         ];
-        report(&self.title, &faults, &figures);
+        report(&self.title, &faults, &stats);
     }
 }

@@ -124,7 +124,7 @@ impl QueueAdmin {
                 return Err(MoveRefusal::Transparent { route: route.config.name.clone() });
             }
             _ if !message.is_encrypted() => message.properties.body.clone(),
-            Some((route, BodyHandling::NonTransparent { opener: decryptor, ciphers, .. })) => {
+            Some((route, BodyHandling::NonTransparent { decryptor, ciphers, .. })) => {
                 decrypt(message, route, decryptor, ciphers).await.map_err(MoveRefusal::other)?.plaintext().clone()
             }
             _ => return Err(MoveRefusal::NotDecrypted { queue: journal.whole().to_owned() }),

@@ -44,11 +44,10 @@ impl BridgeView {
             Dependency::Nothing => return true,
             Dependency::Destination(name) => {
                 let found = group.sender.map(|peer| self.internal.admission.find(name, peer.local.ip()));
-                return found.is_none_or(|found| found.is_err_and(|again| again.terms().reason == group.cause.outcome));
+                return found.is_none_or(|found| found.is_err_and(|again| again.code().reason == group.cause.outcome));
             }
             Dependency::Keys => {
-                let keys: Vec<_> =
-                    self.decryptor.figures().private_keys.into_iter().map(|key| key.fingerprint).collect();
+                let keys: Vec<_> = self.decryptor.stats().private_keys.into_iter().map(|key| key.fingerprint).collect();
                 format!("{:?}", (keys, route.map(|route| route.config.from.key_forms)))
             }
             // Every reload reads these again, and only the next message shows whether that helped.

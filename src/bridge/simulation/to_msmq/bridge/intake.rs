@@ -21,7 +21,7 @@ use crate::bridge::to_msmq::consuming::gate::{GateOptions, Hold};
 use crate::bridge::to_msmq::consuming::sharing::SharingAction;
 use crate::bridge::tracking::deliveries::Fingerprinter;
 use crate::bridge::tracking::deliveries::tracker::{ChannelOptions, DeliveryTracker};
-use crate::bridge::translate::{TranslationContext, encode, to_msmq};
+use crate::bridge::translate::{TranslationContext, encode, with_endpoints};
 use crate::config::ReturnRoute;
 use crate::store::{DeliveryRecord, QueueId, RowKey, Stream};
 
@@ -448,7 +448,7 @@ impl Intake {
     fn message(&self, job: &TranslationJob, fresh: MessageId, io: &Io<'_>) -> UserMessage {
         let acks = &FormatName::Private { machine: fresh.source, id: 1, suffix: None };
         let world = TranslationContext { fresh, now: io.unix_now, acks, leads_to: &OwnQueues::default() };
-        let mut message = to_msmq(&job.message, &self.route, &world).unwrap().message;
+        let mut message = with_endpoints(&job.message, &self.route, &world, None).unwrap().message;
         if message.transaction().is_some() {
             (message.user.source_queue_manager, message.user.message_id) = (fresh.source, fresh.ordinal);
         }

@@ -8,6 +8,7 @@ use super::{Entry, Ledger, ListedMessage, Note, Tail};
 /// # Panics
 ///
 /// If an entry does not encode to its bytes, or a record that is not open would be resent.
+#[cfg_attr(not(fuzzing), expect(unreachable_pub, reason = "exported only for the fuzz target"))]
 pub fn check_ledger(mut input: &[u8]) {
     let (mut ledger, mut tail) = (Ledger::default(), Tail::new(1, None));
     while let Some((content, rest)) = input.split_first().and_then(|(n, rest)| rest.split_at_checked((*n).into())) {

@@ -36,7 +36,7 @@ pub(crate) type OpenedQueues = mpsc::UnboundedReceiver<Arc<OutgoingQueue>>;
 
 /// All outgoing queues. Cheap to clone.
 #[derive(Clone)]
-pub struct OutgoingQueues(Arc<OutgoingTable>);
+pub(crate) struct OutgoingQueues(Arc<OutgoingTable>);
 
 struct OutgoingTable {
     /// Identifies the queues that are local to this machine.

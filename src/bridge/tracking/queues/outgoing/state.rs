@@ -8,7 +8,7 @@ use msmq::net::Peer;
 
 /// The connection state of an outgoing queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum OutgoingState {
+pub(crate) enum OutgoingState {
     /// There is nothing to send.
     #[default]
     Idle,
@@ -31,7 +31,7 @@ pub enum OutgoingState {
 
 impl OutgoingState {
     /// Returns the state name that `status` shows.
-    pub const fn word(&self) -> &'static str {
+    pub(crate) const fn word(&self) -> &'static str {
         match self {
             Self::Idle => "idle",
             Self::Waiting => "waiting",

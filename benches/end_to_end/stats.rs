@@ -6,13 +6,13 @@ use rustix::time::{ClockId, clock_gettime};
 use testkit::PrivateBroker;
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Figures {
+pub(super) struct Stats {
     pub(super) rate: f64,
     pub(super) client_cpu: f64,
     pub(super) broker_cpu: f64,
 }
 
-impl Figures {
+impl Stats {
     pub(super) fn cells(self) -> Cells {
         vec![("messages/s", self.rate), ("CPU µs", self.client_cpu), ("broker CPU µs", self.broker_cpu)]
     }
@@ -83,12 +83,12 @@ pub(super) async fn measure<T>(
     messages: usize,
     client: impl Fn() -> Duration,
     work: impl Future<Output = T>,
-) -> Figures {
+) -> Stats {
     let (client_before, broker_before, started) = (client(), broker.cpu_time().unwrap(), Instant::now());
     work.await;
     let elapsed = started.elapsed().as_secs_f64();
     let each = |cpu: Duration| cpu.as_secs_f64() * 1e6 / messages as f64;
-    Figures {
+    Stats {
         rate: messages as f64 / elapsed,
         client_cpu: each(client() - client_before),
         broker_cpu: each(broker.cpu_time().unwrap() - broker_before),

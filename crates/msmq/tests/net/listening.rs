@@ -73,7 +73,7 @@ async fn senders_of_both_families_are_known_by_their_own_addresses() {
 
 #[tokio::test]
 async fn pings_of_both_families_are_answered() {
-    let responder = PingResponder::bind(ALL_ADDRESSES).await.unwrap();
+    let responder = PingResponder::bind(ALL_ADDRESSES).unwrap();
     let port = responder.address().port();
     let (_switch, stop) = StopSwitch::new();
     tokio::spawn(responder.run(Clock::start(), THEIRS, Sessions::new(SessionLimits::new(1)), stop));

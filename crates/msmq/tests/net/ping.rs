@@ -11,11 +11,11 @@ use crate::peer::{CLOSED_ADDRESS, PeerListener};
 use crate::{LocalQueueManager, OURS, THEIRS};
 
 /// Starts a ping responder that answers according to its session limits. Returns its port and stop switch.
-async fn responder(places: SessionLimits) -> (u16, StopSwitch) {
-    let responder = PingResponder::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.unwrap();
+async fn responder(limits: SessionLimits) -> (u16, StopSwitch) {
+    let responder = PingResponder::bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
     let port = responder.address().port();
     let (switch, stop) = StopSwitch::new();
-    tokio::spawn(responder.run(Clock::start(), THEIRS, Sessions::new(places), stop));
+    tokio::spawn(responder.run(Clock::start(), THEIRS, Sessions::new(limits), stop));
     (port, switch)
 }
 
@@ -125,7 +125,7 @@ async fn each_address_is_pinged_before_connecting() {
     let (port, _switch) = responder(SessionLimits::new(1)).await;
     let caller = LocalQueueManager::asking(Some(port));
     let located = PeerLocation { addresses: vec![CLOSED_ADDRESS, place.address()], server: Guid::NULL };
-    let opening = caller.lanes.open("there", Guid::NULL, || std::future::ready(Ok(located)));
+    let opening = caller.pool.open("there", Guid::NULL, || std::future::ready(Ok(located)));
     let (_peer, outcome) = tokio::join!(place.session(64), opening);
     assert!(outcome.is_ok(), "{outcome:?}");
 }

@@ -36,22 +36,22 @@ impl MessageHandler for NeverSettlingHandler {
 async fn rule_11_a_session_that_stops_reading_stays_open_as_long_as_its_peer() {
     let held = NeverSettlingHandler::default();
     let (caller, place) = (LocalQueueManager::with(None, Arc::new(held.clone())), PeerListener::new().await);
-    let (lane, mut peer) = tokio::join!(caller.open(place.address()), place.session(64));
-    let lane = lane.unwrap();
-    TestSender::new().send(&lane, 1).await;
+    let (session, mut peer) = tokio::join!(caller.open(place.address()), place.session(64));
+    let session = session.unwrap();
+    TestSender::new().send(&session, 1).await;
     assert_eq!(peer.ordinal().await, 1);
     peer.write(&(1..=140).flat_map(packet).collect::<Vec<u8>>()).await;
 
     tokio::time::pause();
     for _ in 0..100 {
-        let Some(Packet::SessionAck(ack)) = peer.packet().await else { panic!("{}", lane.reason()) };
+        let Some(Packet::SessionAck(ack)) = peer.packet().await else { panic!("{}", session.reason()) };
         assert_eq!((ack.header.ack_sequence_number, ack.header.recoverable_ack_bits), (0, 0));
     }
     assert_eq!(held.0.lock().unwrap().len(), 128, "two windows are read");
 
     drop(peer);
-    tokio::time::timeout(Duration::from_mins(10), lane.closed()).await.expect("the link ends");
-    assert!(lane.reason().starts_with("connection lost"), "{}", lane.reason());
+    tokio::time::timeout(Duration::from_mins(10), session.closed()).await.expect("the link ends");
+    assert!(session.reason().starts_with("connection lost"), "{}", session.reason());
 }
 
 #[tokio::test]
@@ -61,17 +61,17 @@ async fn the_messages_of_other_sessions_do_not_keep_one_from_reading_its_acknowl
     for (name, count, size) in [("a", 3, 3 << 20), ("b", 3, 3 << 20), ("c", 1, 300_000)] {
         let place = PeerListener::new().await;
         let location = PeerLocation { addresses: vec![place.address()], server: Guid::NULL };
-        let opening = caller.lanes.open(name, Guid::NULL, || std::future::ready(Ok(location)));
-        let (lane, mut peer) = tokio::join!(opening, place.session(64));
+        let opening = caller.pool.open(name, Guid::NULL, || std::future::ready(Ok(location)));
+        let (session, mut peer) = tokio::join!(opening, place.session(64));
         for ordinal in 1..=count {
             peer.write(&packet_with(ordinal, vec![0; size].into())).await;
             sent += 1;
         }
         until("they are read", || held.0.lock().unwrap().len() == sent).await;
-        sessions.push((lane.unwrap(), peer));
+        sessions.push((session.unwrap(), peer));
     }
-    let ((lane, mut peer), mut sender) = (sessions.pop().unwrap(), TestSender::new());
-    sender.send(&lane, 1).await;
+    let ((session, mut peer), mut sender) = (sessions.pop().unwrap(), TestSender::new());
+    sender.send(&session, 1).await;
     while !matches!(peer.packet().await.unwrap(), Packet::User(_)) {}
     peer.acknowledge_having_sent(1, 1, 1).await;
     assert_eq!(sender.token().await, 1);

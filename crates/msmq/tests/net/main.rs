@@ -40,7 +40,7 @@ const FIRST_WAIT: Duration = Duration::from_secs(5);
 
 /// A queue manager that opens outgoing sessions.
 struct LocalQueueManager {
-    lanes: SessionPool,
+    pool: SessionPool,
     sessions: Sessions,
     clock: Clock,
     /// Dropping this ends the sessions.
@@ -62,7 +62,7 @@ impl LocalQueueManager {
         let (switch, stop) = StopSwitch::new();
         let clock = Clock::start();
         let sessions = Sessions::new(SessionLimits::new(100));
-        let lanes = SessionPool::new(SessionPoolConfig {
+        let pool = SessionPool::new(SessionPoolConfig {
             clock,
             settings: LinkSettings {
                 session: SessionSettings::new(OURS),
@@ -80,7 +80,7 @@ impl LocalQueueManager {
             most: 100,
             stop,
         });
-        Self { lanes, sessions, clock, _switch: switch }
+        Self { pool, sessions, clock, _switch: switch }
     }
 
     /// Opens a session to `address` as for a direct format name.
@@ -91,7 +91,7 @@ impl LocalQueueManager {
     /// Opens a session to the queue manager `server` at `address`.
     async fn open_for(&self, address: SocketAddr, server: Guid) -> Result<SessionHandle, Unreachable> {
         let located = PeerLocation { addresses: vec![address], server };
-        self.lanes.open("there", server, || std::future::ready(Ok(located))).await
+        self.pool.open("there", server, || std::future::ready(Ok(located))).await
     }
 }
 
@@ -137,8 +137,8 @@ impl TestSender {
     }
 
     /// Submits a message to the session.
-    async fn send(&self, lane: &SessionHandle, ordinal: u32) {
-        lane.send(self.consignment(ordinal)).await.expect("the session is open");
+    async fn send(&self, session: &SessionHandle, ordinal: u32) {
+        session.send(self.consignment(ordinal)).await.expect("the session is open");
     }
 
     /// Waits for the next acknowledgment and returns its token.
