@@ -33,6 +33,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::reading::files::{MAX_FILE_SIZE, read_any};
 use crate::security::{KeyError, Keyring, PrivateKey, Provider};
+use crate::text;
 
 /// Name of the file in the state directory that holds the GUID.
 pub(crate) const IDENTITY_FILE: &str = "identity";
@@ -210,13 +211,11 @@ pub(crate) fn read_guid(state_dir: &Path) -> Result<Guid, IdentityError> {
 
 fn read_file(state_dir: &Path) -> Result<(Guid, Timestamp), IdentityError> {
     let path = state_dir.join(IDENTITY_FILE);
-    let text = match read_any(&path, MAX_FILE_SIZE).and_then(|bytes| io::read_to_string(bytes.as_slice())) {
-        Ok(text) => text,
+    let text = match read_any(&path, MAX_FILE_SIZE).map(|bytes| text::decode(&bytes)) {
+        Ok(Ok(text)) => text,
+        Ok(Err(why)) => return Err(IdentityError::Damaged { path, why: format!("it {why}") }),
         Err(why) if why.kind() == io::ErrorKind::NotFound => {
             return Err(IdentityError::Absent(state_dir.to_owned()));
-        }
-        Err(why) if why.kind() == io::ErrorKind::InvalidData => {
-            return Err(IdentityError::Damaged { path, why: "it is not valid UTF-8".to_owned() });
         }
         Err(why) => return Err(IdentityError::Read { path, why }),
     };

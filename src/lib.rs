@@ -24,6 +24,7 @@ mod protected_packet;
 mod security;
 mod store;
 mod telemetry;
+mod text;
 mod version;
 
 pub use commands::main;

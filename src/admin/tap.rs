@@ -17,8 +17,8 @@ use tokio::sync::watch;
 
 use super::socket::JsonLines;
 use crate::bridge::BridgeView;
-use crate::config::reading::problem::Escaped;
 use crate::telemetry::tap::{BufferedTapEvent, TapEvent, TapReader};
+use crate::text::Escaped;
 
 /// Bytes that are encoded and written at once.
 const BATCH: usize = 64 << 10;

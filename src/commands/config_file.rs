@@ -8,7 +8,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 
 use crate::config::SYSTEM_FILE;
-use crate::config::reading::problem::Escaped;
+use crate::text::Escaped;
 
 pub(super) const VARIABLE: &str = "MQBRIDGE_CONFIG";
 /// Name of the main configuration file in the current folder, and in a folder created by `mqbridge new`.

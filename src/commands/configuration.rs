@@ -8,7 +8,7 @@ use clap::Args;
 use super::context::{CommandContext, Exit};
 use crate::config::{self, Config, Problems, Secret};
 use crate::daemon::configuration::read;
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 /// The `--config` option.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]

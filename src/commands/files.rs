@@ -47,19 +47,6 @@ pub(super) fn certificate(path: &Path) -> Result<Certificate, InputFileError> {
     Certificate::from_der(der).map_err(|source| InputFileError::Certificate { path: path.to_owned(), source })
 }
 
-/// Decodes UTF-8 or UTF-16 text, as saved by PowerShell and Notepad, and strips the byte order mark.
-pub(super) fn text(bytes: &[u8]) -> Option<String> {
-    // The texts read here begin with ASCII, so a NUL shows the byte order even without a mark.
-    let unit = match bytes {
-        [0xFF, 0xFE, ..] | [_, 0, ..] => u16::from_le_bytes,
-        [0xFE, 0xFF, ..] | [0, ..] => u16::from_be_bytes,
-        _ => return str::from_utf8(bytes).ok().map(|text| text.trim_start_matches('\u{FEFF}').to_owned()),
-    };
-    let (pairs, []) = bytes.as_chunks() else { return None };
-    let units = pairs.iter().copied().map(unit).skip_while(|unit| *unit == 0xFEFF);
-    char::decode_utf16(units).map(Result::ok).collect()
-}
-
 /// Reads a public key in PEM or PUBLICKEYBLOB format.
 pub(super) fn public_key(path: &Path) -> Result<PublicKey, InputFileError> {
     Ok(PublicKey::read(path, &read(path, MAX_FILE_SIZE)?)?)

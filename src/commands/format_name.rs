@@ -2,7 +2,7 @@
 
 use msmq::wire::{FormatName, FormatNameError};
 
-use crate::telemetry::text::shell_quoted;
+use crate::text::shell_quoted;
 
 pub(super) fn parse(text: &str) -> Result<FormatName, String> {
     text.parse().map_err(|error| explain(&error))

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use crate::config::reading::problem::Escaped;
+use crate::text::Escaped;
 
 const WIDTH: usize = 100;
 const GAP: usize = 2;

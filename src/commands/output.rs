@@ -7,13 +7,13 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::context::{CommandContext, Exit, report_failure};
-use crate::config::reading::problem::{Escaped, breaks_lines};
+use crate::text::{Escaped, breaks_lines};
 
 /// Like `writeln!`, but the result is exactly one line, without control characters. Use it for every line with a name,
 /// label or reason: those come from other machines.
 macro_rules! write_escaped {
     ($out:expr, $($format:tt)+) => {
-        writeln!($out, "{}", $crate::config::reading::problem::Escaped(&format!($($format)+)))
+        writeln!($out, "{}", $crate::text::Escaped(&format!($($format)+)))
     };
 }
 pub(super) use write_escaped;

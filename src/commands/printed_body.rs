@@ -6,8 +6,7 @@ use base64ct::{Base64, Encoding};
 use serde::Serialize;
 
 use crate::bridge::{BodyForm, ReadableBody};
-use crate::config::reading::problem::Escaped;
-use crate::telemetry::text::counted;
+use crate::text::{Escaped, counted};
 
 /// A message body prepared for output. The field names are those of `--json`.
 #[derive(Debug, Serialize)]

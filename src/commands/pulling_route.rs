@@ -9,9 +9,10 @@ use super::context::CommandContext;
 use crate::bridge::QueueProbe;
 use crate::config::main_file::machines::PullSource;
 use crate::config::main_file::machines::queue::PulledQueueError;
-use crate::config::reading::problem::{Quoted, suggestion};
+use crate::config::reading::problem::suggestion;
 use crate::config::{self, Config};
 use crate::identity::Identity;
+use crate::text::Quoted;
 
 /// A pulling route, and the queue on its machine that a command looks into.
 #[derive(Clone, Debug)]

@@ -17,7 +17,7 @@ use crate::bridge::{
     QueueManagerStatus, QueueStatus, SessionStatus, Status,
 };
 use crate::directory::cached::CacheCounts;
-use crate::telemetry::text::{counted, hit_rate, span};
+use crate::text::{counted, hit_rate, span};
 
 /// Arguments of `status`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]

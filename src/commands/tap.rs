@@ -15,9 +15,8 @@ use super::printed_body::PrintedBody;
 use crate::admin::client::{ControlClient, ControlError, ResponseLine};
 use crate::admin::request::Request;
 use crate::admin::tap::{TapItem, TapProgress};
-use crate::config::reading::problem::Escaped;
 use crate::telemetry::tap::TapEvent;
-use crate::telemetry::text::counted;
+use crate::text::{Escaped, counted};
 
 /// Arguments of `tap`.
 #[derive(Args, Debug)]

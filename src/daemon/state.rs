@@ -148,8 +148,8 @@ impl Missing {
     /// Adds the missing parts to `file`, removes those that are back, and returns what remains.
     fn remember(self, file: PathBuf, identity: &Identity, is_store_back: bool) -> io::Result<Option<LostState>> {
         let before = if file.exists() { read_any(&file, MAX_FILE_SIZE)? } else { Vec::new() };
-        let before = String::from_utf8_lossy(&before);
-        let before: Vec<_> = before.trim_start_matches('\u{feff}').trim().lines().map(str::trim).collect();
+        let (before, ..) = encoding_rs::UTF_8.decode(&before);
+        let before: Vec<_> = before.trim().lines().map(str::trim).collect();
         let fingerprint = identity.key.public().fingerprint().map_err(io::Error::other)?;
         let mut lines: Vec<_> = before.iter().copied().map(str::to_owned).collect();
         let mut parts = Vec::new();

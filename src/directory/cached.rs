@@ -13,8 +13,8 @@ use std::borrow::Cow;
 use std::fmt;
 use std::hash::Hash;
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -23,6 +23,7 @@ use mqbridge_backoff::Exponential;
 use msmq::Moment;
 use msmq::net::Clock;
 use msmq::wire::{Guid, SenderId};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
@@ -397,7 +398,7 @@ impl<K: Clone + Eq + Hash, T> LookupCache<K, T> {
 
     fn look(&self, key: &K, wanted: CacheMode) -> CacheProbe<T> {
         let now = self.clock.now();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(entry) = state.entries.get_mut(key) {
             if entry.until > now && entry.age.serves(wanted, now) {
                 entry.age.note(wanted);
@@ -440,7 +441,7 @@ impl<K: Clone + Eq + Hash, T> LookupCache<K, T> {
 
     /// Caches a result, unless the cache was cleared after the lookup started.
     fn keep(&self, key: K, number: u64, asked_at: Moment, wanted: CacheMode, failures: u32, answer: &Answer<T>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if !matches!(state.others.peek(&key), Some(LookupState::Asked { number: current, .. }) if *current == number) {
             return;
         }
@@ -464,7 +465,7 @@ impl<K: Clone + Eq + Hash, T> LookupCache<K, T> {
     }
 
     fn forget(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.entries.clear();
         state.others.clear();
     }
@@ -472,9 +473,5 @@ impl<K: Clone + Eq + Hash, T> LookupCache<K, T> {
     fn counts(&self) -> CacheCounts {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
         CacheCounts { hits: read(&self.hits), misses: read(&self.misses), lookups: read(&self.lookups) }
-    }
-
-    fn state(&self) -> MutexGuard<'_, CacheState<K, T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

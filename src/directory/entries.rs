@@ -10,7 +10,8 @@ use msmq::wire::{Guid, QueuePath, Sid};
 pub(super) use crate::config::names::machine_address::is_host_name;
 pub use crate::config::names::machine_address::{Host, MachineAddress};
 use crate::config::names::queue_name::check_name;
-use crate::security::{AccessList, Cipher, Hex, Provider, PublicKey};
+use crate::security::{AccessList, Cipher, Provider, PublicKey};
+use crate::text::Hex;
 
 /// A user (`User`, MS-MQDMPR 3.1.1.15).
 #[derive(Clone, Debug, PartialEq, Eq)]

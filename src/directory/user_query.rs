@@ -18,16 +18,16 @@ pub struct UserQuery {
 /// What identifies a user.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum UserKey {
-/// Its security identifier.
+    /// Its security identifier.
     Sid(Sid),
-/// A certificate that is registered for it.
+    /// A certificate that is registered for it.
     Certificate(CertificateDigest),
 }
 
 /// A part of a user's entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum UserDetail {
-/// The whole entry.
+    /// The whole entry.
     All,
     /// The SID and the certificates.
     Certificates,
@@ -36,12 +36,12 @@ pub enum UserDetail {
 }
 
 impl UserQuery {
-/// Selects a user by its security identifier.
+    /// Selects a user by its security identifier.
     pub fn by_sid(sid: &Sid, detail: UserDetail) -> Self {
         Self { key: UserKey::Sid(sid.clone()), detail }
     }
 
-/// Selects the user for whom a certificate is registered.
+    /// Selects the user for whom a certificate is registered.
     pub const fn by_certificate(digest: CertificateDigest, detail: UserDetail) -> Self {
         Self { key: UserKey::Certificate(digest), detail }
     }

@@ -6,7 +6,8 @@ use serde::Serialize;
 
 use super::{FormerKey, Identity, PrivateKeys, PublishedKey};
 use crate::config::QueueManagerConfig;
-use crate::security::{Hex, KeyError, Provider, PublicKey};
+use crate::security::{KeyError, Provider, PublicKey};
+use crate::text::Hex;
 
 /// The public identity of a queue manager: names, GUID and public keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -22,7 +22,8 @@ use x509_cert::serial_number::SerialNumber;
 use x509_cert::spki::SubjectPublicKeyInfoRef;
 use x509_cert::time::{Time, Validity};
 
-use super::{HashAlgorithm, Hex, KeyError, PrivateKey, PublicKey};
+use super::{HashAlgorithm, KeyError, PrivateKey, PublicKey};
+use crate::text::Hex;
 
 /// An X.509 certificate with an RSA key. Issuer and validity period are not checked here: as in MSMQ, the directory
 /// decides whose certificate it is. [`Trust`](super::Trust) checks both.

@@ -18,13 +18,14 @@ mod shard;
 mod tests;
 
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dashmap::Entry;
 use msmq::Moment;
 use msmq::wire::Guid;
+use parking_lot::{Mutex, MutexGuard};
 
 use self::evicted::EvictedKeys;
 pub(super) use self::machine::KeyId;
@@ -282,5 +283,5 @@ impl SegmentTotal {
 
 /// Locks a mutex and ignores poisoning, because the data guarded here is consistent at all times.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

@@ -1,11 +1,12 @@
 use std::fmt;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use lru::LruCache;
 use msmq::Moment;
 use msmq::wire::Guid;
+use parking_lot::Mutex;
 use rand::TryCryptoRng;
 
 use super::key_cache::lock;

@@ -2,12 +2,13 @@
 
 use std::fmt;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use dashmap::{DashMap, Entry, VacantEntry};
 use msmq::wire::Guid;
+use parking_lot::Mutex;
 
 use super::UnwrappedKeys;
 use super::key_cache::{KeyId, lock};

@@ -1,9 +1,10 @@
 //! Queue depths: the writer's working copy, and the committed values that other threads read.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
 use super::deferred::head::MemoryHead;
@@ -344,21 +345,21 @@ impl Queue {
 
     /// Locks the in-memory head. Never hold it during a disk operation: reports of a hung disk need it.
     pub(super) fn head(&self) -> MutexGuard<'_, MemoryHead> {
-        self.head.lock().unwrap_or_else(PoisonError::into_inner)
+        self.head.lock()
     }
 
     /// Keeps other threads from inserting into the head. A message leaves the head only after its row is readable, so
     /// a caller that holds this lock while it copies the head and then starts a disk read misses no message.
     pub(super) fn lock_insertion(&self) -> MutexGuard<'_, ()> {
-        self.insertion.lock().unwrap_or_else(PoisonError::into_inner)
+        self.insertion.lock()
     }
 
     pub(super) fn recent(&self) -> MutexGuard<'_, RecentRows> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 
     pub(super) fn first_row(&self) -> MutexGuard<'_, FirstRow> {
-        self.first_row.lock().unwrap_or_else(PoisonError::into_inner)
+        self.first_row.lock()
     }
 
     /// Returns when the first message was received, if that is known without the disk.
@@ -424,7 +425,7 @@ impl Queues {
     }
 
     fn withdraw(&self, id: QueueId) {
-        let mut directory = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut directory = self.0.write();
         let QueueIndex { by_name, by_id, sub_queues } = &mut *directory;
         if let Some(queue) = by_id.remove(&id.0) {
             let name = fold(&queue.name);
@@ -438,7 +439,7 @@ impl Queues {
     fn publish(&self, id: QueueId, row: &QueueRow, entered: u64) -> Arc<Queue> {
         let queue = self.by_id(id).unwrap_or_else(|| {
             let queue = Arc::new(Queue::new(id, row.name.clone()));
-            let mut directory = self.0.write().unwrap_or_else(PoisonError::into_inner);
+            let mut directory = self.0.write();
             let name = fold(&row.name);
             if let Some(parent) = parent_queue_of(&name) {
                 directory.sub_queues.entry(parent.to_owned()).or_default().push(queue.clone());
@@ -457,7 +458,7 @@ impl Queues {
     }
 
     fn read<T>(&self, look: impl FnOnce(&QueueIndex) -> T) -> T {
-        look(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        look(&self.0.read())
     }
 }
 

@@ -1,6 +1,5 @@
 //! Store health: usage, quota, free space on the volume, and whether writes succeed.
 
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
@@ -102,7 +101,7 @@ impl Store {
     /// Returns whether the writer thread has exited although the store is open. Only a bug can cause this; nothing is
     /// written afterwards.
     pub fn has_lost_its_writer(&self) -> bool {
-        let handle = self.writer.handle.lock().unwrap_or_else(PoisonError::into_inner);
+        let handle = self.writer.handle.lock();
         handle.as_ref().is_some_and(JoinHandle::is_finished) && !self.writer.shared.closed.load(Ordering::Acquire)
     }
 
@@ -113,7 +112,7 @@ impl Store {
         while !ended.is_finished() {
             std::thread::yield_now();
         }
-        *self.writer.handle.lock().unwrap_or_else(PoisonError::into_inner) = Some(ended);
+        *self.writer.handle.lock() = Some(ended);
     }
 }
 

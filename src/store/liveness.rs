@@ -1,8 +1,8 @@
 //! Liveness check of the store's writer thread, and the means to stay responsive while the disk hangs.
 
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc;
+use std::sync::mpsc::RecvTimeoutError;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ impl Store {
         &self,
         reads: Vec<impl FnOnce(&Self) -> T + Send + 'static>,
     ) -> Vec<T> {
-        let overdue = || self.writer.shared.overdue_read.lock().unwrap_or_else(PoisonError::into_inner);
+        let overdue = || self.writer.shared.overdue_read.lock();
         let mut results = Vec::new();
         if reads.is_empty() || !overdue().as_ref().is_none_or(JoinHandle::is_finished) {
             return results;

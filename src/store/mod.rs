@@ -56,13 +56,14 @@ mod writer;
 use std::fmt;
 use std::future::Future;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
 use msmq::sequence::{IncomingSequence, OrderCheck};
 use msmq::wire::MessageId;
+use parking_lot::{Mutex, RwLock};
 use redb::{ReadTransaction, ReadableDatabase};
 use tokio::sync::oneshot;
 
@@ -738,7 +739,7 @@ impl Shared {
     fn read<T>(&self, read: impl FnOnce(&ReadTransaction) -> Result<T, DatabaseFailure>) -> Result<T, StoreError> {
         self.reads.fetch_add(1, Ordering::Relaxed);
         liveness::wait_for_disk(|| {
-            let engine = self.engine.read().unwrap_or_else(PoisonError::into_inner);
+            let engine = self.engine.read();
             let Some(engine) = engine.as_ref() else { return Err(self.not_open()) };
             catch_engine_panic(|| read(&engine.get()?.begin_read()?)).map_err(|fault| {
                 self.request_reopening(&fault);
@@ -824,7 +825,7 @@ impl Drop for WriterThread {
     fn drop(&mut self) {
         // An error means that the store is already closing.
         let _ = self.shared.line.close(None);
-        let handle = self.handle.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let handle = self.handle.lock().take();
         // A callback on the writer thread may drop the last handle, and a thread cannot join itself.
         if let Some(handle) = handle.filter(|_| !self.shared.line.is_writer_thread()) {
             let _ = handle.join();

@@ -1,8 +1,8 @@
 //! Reads a queue in order, concurrently with the writer.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 
 use bytes::{Bytes, BytesMut};
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
@@ -268,7 +268,7 @@ struct ReadState {
 impl ReadState {
     /// Fails if the store is not open. After a [`DatabaseFailure`], the messages read so far are valid.
     fn read(&mut self, shared: &Shared, queue: &Queue) -> Result<Result<ReadEnd, DatabaseFailure>, StoreError> {
-        let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
+        let engine = shared.engine.read();
         let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
         let (insertion, mut head) = (queue.lock_insertion(), queue.head());
         self.copy_head(&mut head);
@@ -283,7 +283,7 @@ impl ReadState {
 
     /// Reads from memory only. Returns `None` if the queue has messages on disk or the store is not open.
     fn read_without_disk(&mut self, shared: &Shared, queue: &Queue) -> Option<ReadEnd> {
-        let engine = shared.engine.try_read().ok()?;
+        let engine = shared.engine.try_read()?;
         let mut head = queue.head();
         (engine.is_some() && queue.rows() == 0).then(|| {
             self.copy_head(&mut head);
@@ -579,7 +579,7 @@ mod tests {
         assert_eq!(reader.read(10, 1000).now_or_never(), Some(Ok(Vec::new())), "no rows");
         store.restore(message(queue), None).await.unwrap();
         {
-            let _stalled_disk = store.writer.shared.engine.write().unwrap();
+            let _stalled_disk = store.writer.shared.engine.write();
             assert_eq!(reader.read(10, 1000).now_or_never(), None);
         }
         assert_eq!(reader.read(10, 1000).await.unwrap().len(), 1);

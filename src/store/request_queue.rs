@@ -1,11 +1,12 @@
 //! The writer's request queue. The next batch accumulates here while the current one is synced.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use msmq::wire::MessageId;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::deferred::reservations::IdBlock;
@@ -245,10 +246,10 @@ impl RequestQueue {
     /// Enqueues a message, blocking until there is capacity. Returns the request if the store is closed.
     #[expect(clippy::result_large_err, reason = "the error returns the request to the caller")]
     pub(super) fn push_blocking(&self, request: Request) -> Result<(), Request> {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if !self.is_writer_thread() {
             while !waiting.has_room() {
-                waiting = self.room.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+                self.room.wait(&mut waiting);
             }
         }
         self.push_locked(waiting, request)
@@ -257,7 +258,7 @@ impl RequestQueue {
     /// Enqueues a request without waiting for capacity. Returns the request if the store is closed.
     #[expect(clippy::result_large_err, reason = "the error returns the request to the caller")]
     pub(super) fn push(&self, request: Request) -> Result<(), Request> {
-        self.push_locked(self.lock(), request)
+        self.push_locked(self.waiting.lock(), request)
     }
 
     #[expect(clippy::result_large_err, reason = "the error returns the request to the caller")]
@@ -281,7 +282,7 @@ impl RequestQueue {
         loop {
             let mut notified = std::pin::pin!(self.capacity_for_tasks.notified());
             notified.as_mut().enable();
-            if self.lock().has_room() {
+            if self.waiting.lock().has_room() {
                 return;
             }
             notified.await;
@@ -290,7 +291,7 @@ impl RequestQueue {
 
     /// Stops accepting requests; queued ones are still processed. Only the first call takes effect.
     pub(super) fn close(&self, closing: Option<CloseRequest>) -> Result<(), Option<CloseRequest>> {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.closed {
             return Err(closing);
         }
@@ -305,27 +306,27 @@ impl RequestQueue {
 
     /// Wakes the writer without a request, so that it rechecks the database and parked requests.
     pub(super) fn nudge(&self) {
-        self.lock().nudged = true;
+        self.waiting.lock().nudged = true;
         self.work.notify_one();
     }
 
     /// Returns whether the queue is open and empty.
     pub(super) fn is_idle(&self) -> bool {
-        let waiting = self.lock();
+        let waiting = self.waiting.lock();
         waiting.requests.is_empty() && !waiting.closed
     }
 
     /// Waits for work.
     pub(super) fn wait(&self) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         while waiting.requests.is_empty() && !waiting.closed && !waiting.nudged {
-            waiting = self.work.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+            self.work.wait(&mut waiting);
         }
     }
 
     /// Dequeues the next batch, up to the limits of one transaction.
     pub(super) fn take(&self) -> WriterWork {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         let was_nudged = std::mem::take(&mut waiting.nudged);
         let batch = Self::take_locked(&mut waiting);
         if batch.is_empty() && waiting.closed && !was_nudged {
@@ -338,7 +339,7 @@ impl RequestQueue {
 
     /// Dequeues a batch without blocking, and returns whether the store is closing.
     pub(super) fn drain(&self) -> (Vec<Request>, bool) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         let batch = Self::take_locked(&mut waiting);
         let closed = waiting.closed;
         drop(waiting);
@@ -348,9 +349,7 @@ impl RequestQueue {
 
     /// Sleeps for `how_long`, or until the store is closed.
     pub(super) fn pause(&self, how_long: Duration) {
-        let waiting = self.lock();
-        let result = self.work.wait_timeout_while(waiting, how_long, |waiting| !waiting.closed);
-        drop(result.unwrap_or_else(PoisonError::into_inner));
+        self.work.wait_while_for(&mut self.waiting.lock(), |waiting| !waiting.closed, how_long);
     }
 
     fn take_locked(waiting: &mut RequestQueueState) -> Vec<Request> {
@@ -367,9 +366,5 @@ impl RequestQueue {
     fn notify_capacity(&self) {
         self.room.notify_all();
         self.capacity_for_tasks.notify_waiters();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, RequestQueueState> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -9,9 +9,10 @@ use std::io::{self, Write};
 use std::ops::Bound;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
 
 /// The file that holds disk space in reserve (`store.spare`).
@@ -62,7 +63,7 @@ impl SpareSpace {
     /// # Errors
     /// Fails on any other I/O error; the file keeps its previous size.
     pub(super) fn fill(&self, wanted: u64) -> io::Result<()> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         self.is_short.store(false, Ordering::Relaxed);
         let held = self.held();
         if held >= wanted {
@@ -92,7 +93,7 @@ impl SpareSpace {
         if self.borrowers.load(Ordering::Relaxed) == 0 {
             return false;
         }
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         let held = self.held();
         if held == 0 {
             return false;

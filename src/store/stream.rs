@@ -1,11 +1,12 @@
 //! Ordering of the messages of one session: they are stored in order or not at all.
 
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
 use msmq::sequence::{IncomingSequence, OrderCheck};
+use parking_lot::Mutex;
 
 use super::{InSequence, SequenceKey};
 
@@ -75,7 +76,7 @@ impl Stream {
     /// If this message was accepted after a gap in its sequence, returns the sequence's state before the gap. Reports
     /// each gap once.
     pub fn began_late(&self, message: &InSequence) -> Option<IncomingSequence> {
-        let mut course = self.course();
+        let mut course = self.0.course.lock();
         let late = &mut course.as_mut()?.late;
         let taken = IncomingSequence::after(message.place);
         let at = late.iter().position(|(key, first, _)| *key == message.key && *first == taken)?;
@@ -89,14 +90,14 @@ impl Stream {
 
     /// Returns the number that this stream has reached in the message's sequence; `None` if it has not begun it.
     pub(crate) fn reached(&self, message: &InSequence) -> Option<u32> {
-        let last = *self.course().as_ref()?.last.peek(&message.key)?;
+        let last = *self.0.course.lock().as_ref()?.last.peek(&message.key)?;
         (last.id == message.place.id).then_some(last.number)
     }
 
     /// Records a message that is left with its sender. Returns the number of the previous one of its sequence.
     pub(super) fn note_dropped(&self, message: &InSequence) -> Option<u32> {
         let dropped = IncomingSequence::after(message.place);
-        let before = self.course().get_or_insert_default().dropped.put(message.key, dropped)?;
+        let before = self.0.course.lock().get_or_insert_default().dropped.put(message.key, dropped)?;
         (before.id == dropped.id).then_some(before.number)
     }
 
@@ -106,7 +107,7 @@ impl Stream {
     /// refused in this stream counts as seen even if it did not advance the stored sequence.
     pub(super) fn turn(&self, message: &InSequence, turn: OrderCheck, last: IncomingSequence) -> OrderCheck {
         let InSequence { key, place, .. } = message;
-        let mut course = self.course();
+        let mut course = self.0.course.lock();
         let course = course.get_or_insert_default();
         let before = course.last.get(key).copied().filter(|before| before.id == place.id);
         let turn = match (turn, before) {
@@ -122,9 +123,5 @@ impl Stream {
             course.last.put(*key, IncomingSequence::after(*place));
         }
         turn
-    }
-
-    fn course(&self) -> MutexGuard<'_, Option<SequenceProgress>> {
-        self.0.course.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

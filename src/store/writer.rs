@@ -10,8 +10,8 @@
 mod heads;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use mqbridge_backoff::Exponential;
@@ -231,7 +231,7 @@ fn read_reservations(
 /// Main loop of the writer thread. Runs until the store is closed and all submitted requests are done.
 pub(super) fn serve(shared: &Shared, options: StoreOptions, writer_state: Box<WriterState>, names: QueueNames) {
     shared.line.serve_on_this_thread();
-    let shelf = || shared.writer_state.lock().unwrap_or_else(PoisonError::into_inner);
+    let shelf = || shared.writer_state.lock();
     let mut writer = Writer {
         shared,
         options,
@@ -403,7 +403,7 @@ impl Writer<'_> {
     }
 
     fn begin(&self) -> Result<WriteTransaction, DatabaseFailure> {
-        let engine = self.shared.engine.read().unwrap_or_else(PoisonError::into_inner);
+        let engine = self.shared.engine.read();
         begin(engine.as_ref().ok_or_else(|| DatabaseFailure::new("the database is not open"))?)
     }
 
@@ -461,7 +461,7 @@ impl Writer<'_> {
         let _lent = shared.place.allow_spare_space();
         self.shared.look_for_file()?;
         self.writer_state.is_stale = true;
-        drop(self.shared.engine.write().unwrap_or_else(PoisonError::into_inner).take());
+        drop(self.shared.engine.write().take());
         let engine =
             shared.place.reopen().inspect_err(|error| shared.note_damage(&DatabaseFailure::new(error.to_string())))?;
         let writer_state = &mut self.writer_state;
@@ -487,7 +487,7 @@ impl Writer<'_> {
         let engine = result.map_err(|fault| self.failed(&fault))?;
         // Publish the depths before readers get the database, so that both agree.
         self.writer_state.ledger.publish_all(&self.shared.queues);
-        *self.shared.engine.write().unwrap_or_else(PoisonError::into_inner) = Some(engine);
+        *self.shared.engine.write() = Some(engine);
         self.find_written().map_err(|fault| self.failed(&fault))?;
         self.writer_state.is_stale = false;
         self.shared.queues.wake_all();
@@ -510,7 +510,7 @@ impl Writer<'_> {
             }
             Ok(())
         });
-        let engine = self.shared.engine.write().unwrap_or_else(PoisonError::into_inner).take();
+        let engine = self.shared.engine.write().take();
         let closed = engine.ok_or_else(|| DatabaseFailure::new("the database is not open")).and_then(Engine::close);
         self.shared.closed.store(true, Ordering::Release);
         self.shared.queues.wake_all();

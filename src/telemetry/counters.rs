@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use msmq::wire::MessageClass;
+use parking_lot::Mutex;
 
 use super::pull::PullCounters;
 use super::refusal_causes::RefusalCauses;
@@ -276,29 +276,29 @@ pub(crate) struct ReloadFailure {
 impl Counters {
     /// Counts a refused message.
     pub fn rejected(&self, route: &str, reason: &'static str, class: MessageClass) {
-        let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rejected = self.rejected.lock();
         *rejected.entry(Refusal { route: route.to_owned(), reason, class }).or_default() += 1;
     }
 
     /// Returns the count of each kind of refusal.
     pub fn refusals(&self) -> BTreeMap<Refusal, u64> {
-        self.rejected.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.rejected.lock().clone()
     }
 
     pub(crate) fn set_lost_state(&self, lost: Option<LostState>) {
-        *self.lost_state.lock().unwrap_or_else(PoisonError::into_inner) = lost;
+        *self.lost_state.lock() = lost;
     }
 
     pub(crate) fn lost_state(&self) -> Option<LostState> {
-        self.lost_state.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.lost_state.lock().clone()
     }
 
     pub(crate) fn set_reload_failure(&self, failure: Option<ReloadFailure>) {
-        *self.reload_failure.lock().unwrap_or_else(PoisonError::into_inner) = failure;
+        *self.reload_failure.lock() = failure;
     }
 
     pub(crate) fn reload_failure(&self) -> Option<ReloadFailure> {
-        self.reload_failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.reload_failure.lock().clone()
     }
 
     /// Counts a reload, as applied or as failed.
@@ -313,7 +313,7 @@ impl Counters {
 
     /// Returns the number of messages that a route has refused.
     pub fn rejected_by(&self, route: &str) -> u64 {
-        let rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
+        let rejected = self.rejected.lock();
         rejected.iter().filter(|(refusal, _)| refusal.route == route).map(|(_, count)| count).sum()
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use msmq::Moment;
+use parking_lot::{Mutex, MutexGuard};
 
 /// A histogram of the time from storing a message to its confirm by the broker.
 ///
@@ -103,7 +103,7 @@ impl Latency {
 
     fn locked(&self) -> MutexGuard<'_, VecDeque<ArrivalRange>> {
         // Poisoning is harmless, because each change is a single step.
-        self.arrivals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.arrivals.lock()
     }
 }
 

@@ -7,7 +7,7 @@ use tracing::Level;
 use tracing::field::{Field, Visit};
 
 use crate::config::LogFormat;
-use crate::config::reading::problem::breaks_lines;
+use crate::text::breaks_lines;
 
 /// The most bytes logged of a field value, since values can come from peers.
 const MAX_VALUE: usize = 2048;

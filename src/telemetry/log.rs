@@ -36,11 +36,12 @@
 use std::fmt;
 use std::io::{self, IsTerminal};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use jiff::Timestamp;
+use parking_lot::{Mutex, RwLock};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
@@ -131,8 +132,8 @@ impl LogHandle {
     /// Applies the levels of the routes, starting with the next line.
     pub fn apply(&self, config: &Config) {
         let rules = Rules::new(RouteLevels::of(config));
-        *self.0.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
-        self.0.repeats().set_routes(config.routes.len() + config.return_routes.len());
+        *self.0.rules.write() = Arc::new(rules);
+        self.0.repeats.lock().set_routes(config.routes.len() + config.return_routes.len());
         tracing::callsite::rebuild_interest_cache();
     }
 
@@ -170,8 +171,8 @@ impl LogHandle {
     /// Logs the counts of suppressed lines that are due. Call it periodically, in case nothing else is logged.
     pub fn settle(&self) {
         let now = (self.0.clock)();
-        let due = self.0.limiter().take_over(now);
-        let lists = self.0.limiter().take_lists();
+        let due = self.0.limiter.lock().take_over(now);
+        let lists = self.0.limiter.lock().take_lists();
         self.0.show_suppressed(due.into_iter().chain(lists).collect(), now);
     }
 
@@ -179,7 +180,7 @@ impl LogHandle {
     /// ends.
     pub fn flush(&self) {
         const TIMEOUT: Duration = Duration::from_secs(2);
-        let all = self.0.limiter().take_all();
+        let all = self.0.limiter.lock().take_all();
         self.0.show_suppressed(all, (self.0.clock)());
         self.0.sink.flush(TIMEOUT);
     }
@@ -296,13 +297,13 @@ impl Log {
 
     /// Whether the line only repeats an earlier one, or is summed up in a later one.
     fn leaves_out(&self, line: &mut LogLine) -> bool {
-        let mut repeats = self.repeats();
+        let mut repeats = self.repeats.lock();
         (self.format != LogFormat::Json && repeats.sum_up_start(line)) || repeats.is_repeat(line, (self.clock)())
     }
 
     fn put(&self, line: &LogLine) {
         let now = (self.clock)();
-        let mut limiter = self.limiter();
+        let mut limiter = self.limiter.lock();
         let mut due = limiter.take_over(now);
         let is_info = line.level == Level::INFO;
         // Each problem has few lines, and its last one must never be lost.
@@ -376,15 +377,7 @@ impl Log {
     }
 
     fn rules(&self) -> Arc<Rules> {
-        Arc::clone(&self.rules.read().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    fn repeats(&self) -> std::sync::MutexGuard<'_, Repeats> {
-        self.repeats.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn limiter(&self) -> std::sync::MutexGuard<'_, LogRateLimiter> {
-        self.limiter.lock().unwrap_or_else(PoisonError::into_inner)
+        Arc::clone(&self.rules.read())
     }
 }
 

@@ -17,7 +17,6 @@ mod route_levels;
 mod sink;
 mod skew;
 pub(crate) mod tap;
-pub(crate) mod text;
 pub(crate) mod wait;
 pub(crate) mod warnings;
 

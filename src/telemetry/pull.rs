@@ -1,9 +1,9 @@
 //! The state and counters of a route that pulls from Windows.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use connector_api::Fault;
+use parking_lot::Mutex;
 
 /// What a pulling route does with its queue on Windows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub(crate) struct PullReading {
 
 impl PullCounters {
     pub(crate) fn set_state(&self, state: &PullState) {
-        let mut current = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.state.lock();
         if *current != *state {
             current.clone_from(state);
         }
@@ -91,7 +91,7 @@ impl PullCounters {
 
     pub(crate) fn read(&self) -> PullReading {
         PullReading {
-            state: self.state.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            state: self.state.lock().clone(),
             pulled: self.pulled.load(Ordering::Relaxed),
             given_back: self.given_back.load(Ordering::Relaxed),
             repeated: self.repeated.load(Ordering::Relaxed),

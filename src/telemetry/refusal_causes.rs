@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use msmq::Moment;
 use msmq::net::Peer;
 use msmq::wire::FormatName;
+use parking_lot::Mutex;
 
 use crate::config::Route;
 
@@ -165,7 +166,7 @@ impl RefusalCauses {
     /// Records that an operator has taken a kept message that has this stored reason.
     pub(crate) fn release(&self, route: &str, reason: &str) {
         let reason = digest(reason);
-        let mut groups = self.groups();
+        let mut groups = self.groups.lock();
         let mut groups =
             groups.iter_mut().filter(|((own, _), _)| own == route).flat_map(|(_, causes)| causes.values_mut());
         if let Some(group) = groups.find(|group| group.kept > 0 && group.reasons.contains(&reason)) {
@@ -174,7 +175,7 @@ impl RefusalCauses {
     }
 
     pub(crate) fn note(&self, route: &str, cause: &RefusalCause, sender: Option<Peer>, fate: Fate<'_>) {
-        let mut groups = self.groups();
+        let mut groups = self.groups.lock();
         let causes = groups.entry((route.to_owned(), cause.outcome)).or_default();
         let mut cause = cause.clone();
         let mut key = cause.advice.as_ref().map_or_default(|advice| advice.cause.to_lowercase());
@@ -237,7 +238,7 @@ impl RefusalCauses {
     }
 
     fn retain(&self, mut keep: impl FnMut(&mut RefusalGroup) -> bool) {
-        let mut groups = self.groups();
+        let mut groups = self.groups.lock();
         groups.retain(|_, causes| {
             causes.retain(|_, group| keep(group));
             !causes.is_empty()
@@ -245,10 +246,6 @@ impl RefusalCauses {
         let mut all = groups.values().flat_map(BTreeMap::values);
         self.has_expired
             .store(all.any(|group| group.cause.outcome == EXPIRED && !group.is_corrected), Ordering::Relaxed);
-    }
-
-    fn groups(&self) -> MutexGuard<'_, Groups> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use jiff::{SignedDuration, Timestamp};
 
 use super::line::LogLine;
-use super::text::without_numbers;
+use crate::text::without_numbers;
 
 /// The warnings and alerts that are logged for each attempt while their cause lasts.
 const SYMPTOMS: [&str; 18] = [

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
+use parking_lot::Mutex;
 use tracing::Event;
 use tracing::field::{Field, Visit};
 
@@ -57,24 +57,20 @@ impl RouteLevels {
     pub(super) fn level(&self, subject: Subject, general: LogLevel) -> LogLevel {
         let Subject { route, queue, message_id } = subject;
         let Some(route) = route else {
-            let of_message = message_id.and_then(|id| self.followed().peek(&id).copied());
+            let of_message = message_id.and_then(|id| self.followed.lock().peek(&id).copied());
             let of_queue = || self.destinations.get(&queue?.to_lowercase()).copied();
             // The line may concern other routes too, so it is never hidden.
             return of_message.or_else(of_queue).map_or(general, |level| level.max(general));
         };
         let Some(&level) = self.routes.get(&route) else { return general };
         if let Some(id) = message_id.filter(|_| level > general) {
-            let mut followed = self.followed();
+            let mut followed = self.followed.lock();
             followed.put(id, level);
             if followed.len() > MAX_FOLLOWED {
                 followed.pop_lru();
             }
         }
         level
-    }
-
-    fn followed(&self) -> MutexGuard<'_, LruCache<String, LogLevel>> {
-        self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

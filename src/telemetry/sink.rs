@@ -2,9 +2,11 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, thread};
+
+use parking_lot::{Condvar, Mutex};
 
 use super::journal::Journal;
 
@@ -66,7 +68,7 @@ impl BackgroundSink {
 
 impl Sink for BackgroundSink {
     fn put(&self, record: Record) -> bool {
-        let mut state = self.queue.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.queue.state.lock();
         if state.bytes + record.size() > MAX_WAITING {
             return false;
         }
@@ -78,15 +80,15 @@ impl Sink for BackgroundSink {
     }
 
     fn flush(&self, timeout: Duration) {
-        let state = self.queue.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.queue.state.lock();
         let is_busy = |state: &mut State| !state.records.is_empty() || state.is_writing;
-        drop(self.queue.changed.wait_timeout_while(state, timeout, is_busy));
+        self.queue.changed.wait_while_for(&mut state, is_busy, timeout);
     }
 }
 
 impl Drop for BackgroundSink {
     fn drop(&mut self) {
-        self.queue.state.lock().unwrap_or_else(PoisonError::into_inner).is_closed = true;
+        self.queue.state.lock().is_closed = true;
         self.queue.changed.notify_all();
     }
 }
@@ -111,11 +113,11 @@ impl Queue {
 
     /// Waits for lines. `None` once there will be no more.
     fn next_records(&self) -> Option<VecDeque<Record>> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.is_writing = false;
         self.changed.notify_all();
         let has_nothing = |state: &mut State| state.records.is_empty() && !state.is_closed;
-        let mut state = self.changed.wait_while(state, has_nothing).unwrap_or_else(PoisonError::into_inner);
+        self.changed.wait_while(&mut state, has_nothing);
         if state.records.is_empty() {
             return None;
         }

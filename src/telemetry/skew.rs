@@ -1,6 +1,6 @@
 //! Estimates the clock skew between senders and this machine.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 /// Tracks the largest clock skew between senders and this machine over the last ten minutes, estimated from sent times.
 ///
@@ -63,7 +63,7 @@ impl SessionSkew {
 impl Skew {
     /// Returns the largest skew of the last ten minutes. `now` is in Unix seconds.
     pub fn largest(&self, now: u64) -> SkewReading {
-        let minutes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let minutes = self.0.lock();
         let counts = |minute: &&SkewBucket| now / MINUTE - minute.number.min(now / MINUTE) < MINUTES as u64;
         minutes.iter().filter(counts).fold(SkewReading::default(), |largest, minute| SkewReading {
             ahead: largest.ahead.max(minute.ahead),
@@ -73,7 +73,7 @@ impl Skew {
 
     fn put(&self, now: u64, change: impl FnOnce(&mut SkewBucket)) {
         let number = now / MINUTE;
-        let mut minutes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut minutes = self.0.lock();
         let place = usize::try_from(number % MINUTES as u64).unwrap_or_default();
         let Some(minute) = minutes.get_mut(place) else { return };
         if minute.number < number {

@@ -1,11 +1,12 @@
 //! Passes copies of routed messages to `mqbridge tap`. A route never waits for a tap's reader.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use msmq::net::Clock;
+use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -113,7 +114,7 @@ impl Taps {
 
     #[cold]
     fn distribute<'a>(&self, route: &str, describe: &dyn Fn() -> (TapEvent, Option<BodyRef<'a>>)) {
-        let attached = self.attached.read().unwrap_or_else(PoisonError::into_inner);
+        let attached = self.attached.read();
         for tap in attached.iter().filter(|tap| tap.route.as_ref().is_none_or(|wanted| wanted == route)) {
             if tap.count_if_full() {
                 continue;
@@ -124,7 +125,7 @@ impl Taps {
             let body = body.map(|(bytes, body_type)| (bytes.get(..MAX_BODY).unwrap_or(bytes).to_vec(), body_type));
             let size = passage.shorten() + route.len() + body.as_ref().map_or(0, |(bytes, _)| bytes.len());
             let (time, route) = (tap.clock.since_epoch(), route.to_owned());
-            let mut waiting = tap.waiting();
+            let mut waiting = tap.waiting.lock();
             waiting.bytes += size;
             waiting.messages.push_back(BufferedTapEvent { time, route, passage, body, lost_after: 0, size });
             drop(waiting);
@@ -139,7 +140,7 @@ impl Taps {
         bodies: bool,
         clock: Clock,
     ) -> Result<TapReader<'_>, TooManyTaps> {
-        let mut attached = self.attached.write().unwrap_or_else(PoisonError::into_inner);
+        let mut attached = self.attached.write();
         if attached.len() >= MAX_TAPS {
             return Err(TooManyTaps);
         }
@@ -153,16 +154,12 @@ impl Taps {
 impl Tap {
     /// Counts a lost message, and returns true, if the reader is too far behind.
     fn count_if_full(&self) -> bool {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         let is_full = waiting.bytes >= MAX_WAITING;
         if let Some(last) = waiting.messages.back_mut().filter(|_| is_full) {
             last.lost_after += 1;
         }
         is_full
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, TapBuffer> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -176,7 +173,7 @@ pub(crate) struct TapReader<'a> {
 impl TapReader<'_> {
     /// Removes and returns the oldest buffered message.
     pub(crate) fn pop(&self) -> Option<BufferedTapEvent> {
-        let mut waiting = self.tap.waiting();
+        let mut waiting = self.tap.waiting.lock();
         let tapped = waiting.messages.pop_front()?;
         waiting.bytes -= tapped.size;
         Some(tapped)
@@ -190,7 +187,7 @@ impl TapReader<'_> {
 
 impl Drop for TapReader<'_> {
     fn drop(&mut self) {
-        let mut attached = self.taps.attached.write().unwrap_or_else(PoisonError::into_inner);
+        let mut attached = self.taps.attached.write();
         attached.retain(|tap| !Arc::ptr_eq(tap, &self.tap));
         self.taps.is_tapped.store(!attached.is_empty(), Ordering::Relaxed);
     }

@@ -1,9 +1,9 @@
 //! What the messages of a route wait for, and how long none of them has moved.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use msmq::Moment;
+use parking_lot::Mutex;
 
 /// Messages that wait this long without any of them moving are a problem, whatever the cause.
 pub(crate) const STALL_THRESHOLD: Duration = Duration::from_mins(1);
@@ -41,26 +41,26 @@ pub(crate) struct WaitReading {
 impl RouteWait {
     /// Records the route's state. A wait continues, also for something else, until `progress` changes.
     pub(crate) fn note(&self, awaited: Option<Awaited>, progress: u64, now: Moment) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let continues = state.awaited.is_some() && state.progress == progress;
         *state = WaitReading { awaited, progress, since: if continues { state.since } else { now }, ..*state };
     }
 
     /// Begins a new wait.
     pub(crate) fn begin(&self, awaited: Option<Awaited>, now: Moment) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         (state.awaited, state.since) = (awaited, now);
     }
 
     /// Records that the failure which the route has reported does not explain its wait since `since`.
     pub(crate) fn withdraw_explanation(&self, awaited: Awaited, since: Moment, now: Moment) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         *state = WaitReading { awaited: Some(awaited), since, withdrawn_at: Some(now), ..*state };
     }
 
     /// Restarts the wait because of a failure that was seen at `seen`, unless the route has withdrawn it meanwhile.
     pub(crate) fn explain(&self, seen: Moment) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if state.withdrawn_at.is_none_or(|at| at < seen) {
             state.since = seen;
         }
@@ -68,22 +68,18 @@ impl RouteWait {
 
     /// Leaves up to this much of the time so far out of the wait.
     pub(crate) fn excuse(&self, time: Duration, now: Moment) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.since = now.min(state.since + time);
     }
 
     pub(crate) fn read(&self) -> WaitReading {
-        *self.state()
+        *self.0.lock()
     }
 
     /// Returns what the route has been waiting for too long.
     pub(crate) fn overdue(&self, now: Moment) -> Option<Awaited> {
         let WaitReading { awaited, since, .. } = self.read();
         awaited.filter(|_| now.saturating_since(since) >= STALL_THRESHOLD)
-    }
-
-    fn state(&self) -> MutexGuard<'_, WaitReading> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,7 +6,7 @@ use crate::source;
 
 /// The modules of the crate, lowest layer first.
 const CRATE: &[&[&str]] = &[
-    &["version", "features"],
+    &["version", "features", "text"],
     &["security"],
     &["config"],
     &["protected_packet"],

@@ -84,12 +84,13 @@ fn unroutable_messages_go_to_the_exchange_and_come_back_by_import() {
         (&raw[..raw.len() - 1], "message 100 is not a complete"),
         (&json.as_bytes()[..500], "is not a list of messages"),
         (br#"[{"payload": "hello", "payload_encoding": "string"}]"#, "message 1 is not a complete"),
-        (b"\xFF\xFE[\0", "UTF-16"),
+        (b"\xFF\xFE\x10\0", "UTF-16"),
     ] {
         let (is_done, said) = import(&setup, file);
         assert!(!is_done && said.contains(why) && said.contains("nothing was imported"), "{said}");
     }
-    for file in [raw, bodies.join(&b'\n'), format!("\u{feff}{json}\r\n").into_bytes(), json.into_bytes()] {
+    let wide = format!("\u{feff}{json}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for file in [raw, bodies.join(&b'\n'), wide, json.into_bytes()] {
         let (is_done, said) = import(&setup, &file);
         assert!(is_done && said.starts_with("100 messages"), "{said}");
     }

@@ -1,11 +1,10 @@
 //! Every kind of message, through every security setting of a route from MSMQ and of a route to MSMQ.
 
-use mqbridge::internals::security::PublicKey;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use mqbridge::internals::security::{
-    Authenticity, BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, PrivateKey, Provider, ReceivedJwe,
+    Authenticity, BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, PrivateKey, Provider, PublicKey, ReceivedJwe,
     SignatureVersion,
 };
 use msmq::wire::{SecurityHeader, UserMessage, WideText};

@@ -58,7 +58,8 @@ fn every_way_that_powershell_saves_it_gives_the_same_route() {
         for mark in ["", "\u{FEFF}"] {
             let text = mark.to_owned() + &inventory(queues.clone()).replace('\n', "\r\n");
             let wide = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<_>>();
-            for bytes in [text.clone().into_bytes(), wide(u16::to_le_bytes), wide(u16::to_be_bytes)] {
+            let encodings = [text.clone().into_bytes(), wide(u16::to_le_bytes), wide(u16::to_be_bytes)];
+            for bytes in encodings.into_iter().take(if mark.is_empty() { 1 } else { 3 }) {
                 let folder = ImportFixture::with(bytes);
                 assert_eq!(folder.import(&[]).0, 0);
                 let from = folder.routes().remove(0).from;
@@ -223,7 +224,7 @@ fn the_checklist_for_pulling_names_rights_ports_and_the_old_reader() {
 fn other_files_are_refused_with_the_cause() {
     for (content, cause) in [
         (Vec::new(), "is not a file of inventory.ps1"),
-        (b"{\"machine\": \"b\xFCro\"}".to_vec(), "neither UTF-8 nor UTF-16"),
+        (b"{\"machine\": \"b\xFCro\"}".to_vec(), "is not UTF-8 text: line 1"),
         (inventory(json!([{ "name": "orders" }])).into(), "queues: entry 1: missing field `private`"),
         (inventory(json!([{ "private": "yes" }])).into(), "queues: entry 1: private: invalid type"),
         (inventory(json!([])).repeat(2).into(), "trailing characters"),

@@ -1,6 +1,5 @@
 //! Compares the store with a simple model for random sequences of operations, restarts and power losses.
 
-use crate::harness::moves::Moves;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,6 +12,7 @@ use msmq::wire::MessageId;
 use proptest::prelude::*;
 
 use crate::harness::memory_store::{LIFETIME, MemoryDisk, NOW, SeededRng, block_on, id, options, submit_together};
+use crate::harness::moves::Moves;
 
 const QUEUES: usize = 3;
 const QUOTA: u64 = 60_000;

@@ -4,9 +4,11 @@
 //! is enforced by pausing socket reads.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 const LIMIT: u64 = 16 << 20;
 /// How much more is read, in steps of [`LIMIT`], so that a stalled inlet does not hold up one that waits for deliveries.
@@ -80,7 +82,7 @@ impl BacklogState {
 impl Backlog {
     /// Starts counting the deliveries of a channel.
     pub(crate) fn account(&self, channel: u16) -> ChannelBacklog {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.remove(channel);
         state.last_serial += 1;
         let serial = state.last_serial;
@@ -91,7 +93,7 @@ impl Backlog {
     /// Counts a delivery whose content header was read.
     pub(crate) fn add(&self, channel: u16, size: u64) {
         let size = u32::try_from(size).unwrap_or(u32::MAX).saturating_add(OVERHEAD);
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let Some(entry) = state.channels.get_mut(&channel) else { return };
         entry.sizes.push_back(size);
         entry.delivered += 1;
@@ -101,7 +103,7 @@ impl Backlog {
 
     /// Returns the maximum size of the next read.
     pub(crate) fn poll_allowance(&self, context: &Context<'_>) -> Poll<usize> {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if !state.is_paused() {
             state.paused_ticks = 0;
             return Poll::Ready(usize::MAX);
@@ -114,7 +116,7 @@ impl Backlog {
     }
 
     pub(crate) fn tick(&self) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if state.is_paused() {
             state.stalled_ticks = state.stalled_ticks.saturating_add(1);
             let is_stalled = state.stalled_ticks > STALL_TICKS;
@@ -135,12 +137,12 @@ impl Backlog {
     }
 
     pub(crate) fn on_read(&self, bytes: usize) {
-        self.state().read += bytes as u64;
+        self.0.lock().read += bytes as u64;
     }
 
     /// Returns what has arrived so far on the connection, and on one of its channels.
     pub(crate) fn traffic(&self, channel: u16) -> Traffic {
-        let state = self.state();
+        let state = self.0.lock();
         let deliveries = state.channels.get(&channel).map_or(0, |entry| entry.delivered);
         Traffic { bytes: state.read, deliveries, is_paused: state.is_paused() }
     }
@@ -148,19 +150,15 @@ impl Backlog {
     /// Marks a request as pending until the guard is dropped. Its reply may be queued behind the deliveries of a
     /// stalled inlet.
     pub(crate) fn request(&self) -> RequestGuard {
-        self.state().requests += 1;
+        self.0.lock().requests += 1;
         RequestGuard(self.clone())
     }
 
     /// Lets lapin read to the end of a connection that is closing.
     pub(crate) fn disable(&self) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.is_disabled = true;
         state.wake();
-    }
-
-    fn state(&self) -> MutexGuard<'_, BacklogState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -182,7 +180,7 @@ pub(crate) struct ChannelBacklog {
 
 impl ChannelBacklog {
     pub(crate) fn release_oldest(&self) {
-        let mut state = self.backlog.state();
+        let mut state = self.backlog.0.lock();
         if let Some(size) = state.entry(self).and_then(|entry| entry.sizes.pop_front()) {
             state.bytes -= u64::from(size);
             state.stalled_ticks = 0;
@@ -192,13 +190,13 @@ impl ChannelBacklog {
 
     /// Returns the number of deliveries read on this channel.
     pub(crate) fn delivered(&self) -> u64 {
-        self.backlog.state().entry(self).map_or(0, |entry| entry.delivered)
+        self.backlog.0.lock().entry(self).map_or(0, |entry| entry.delivered)
     }
 }
 
 impl Drop for ChannelBacklog {
     fn drop(&mut self) {
-        let mut state = self.backlog.state();
+        let mut state = self.backlog.0.lock();
         if state.entry(self).is_some() {
             state.remove(self.channel);
         }
@@ -209,7 +207,7 @@ pub(crate) struct RequestGuard(Backlog);
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
-        let mut state = self.0.state();
+        let mut state = self.0.0.lock();
         state.requests -= 1;
         if state.requests == 0 {
             (state.is_overridden, state.stalled_ticks) = (false, 0);
@@ -222,7 +220,7 @@ mod tests {
     use super::*;
 
     fn is_paused(backlog: &Backlog) -> bool {
-        backlog.state().is_paused()
+        backlog.0.lock().is_paused()
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! The outcomes of the messages that were handed over together. A burst allocates once for all of them.
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use connector_api::{BurstSettlement, DeliveryError, Settlement};
 use futures_util::{FutureExt, StreamExt, stream};
+use parking_lot::Mutex;
 
 type BurstOutcome = Result<(), DeliveryError>;
 
@@ -57,7 +58,7 @@ impl Burst {
     pub(crate) fn settlements(self: &Arc<Self>) -> Vec<Settlement> {
         let settlement = |index: usize| {
             let burst = Arc::clone(self);
-            poll_fn(move |context| burst.slots()[index].poll(context)).boxed()
+            poll_fn(move |context| burst.slots.lock()[index].poll(context)).boxed()
         };
         (0..self.len()).map(settlement).collect()
     }
@@ -66,7 +67,7 @@ impl Burst {
     pub(crate) fn into_stream(self: Arc<Self>) -> BurstSettlement {
         let mut next = 0;
         let poll = move |context: &mut Context<'_>| {
-            let mut slots = self.slots();
+            let mut slots = self.slots.lock();
             let rest = &mut slots[next..];
             if rest.is_empty() {
                 return Poll::Ready(None);
@@ -84,10 +85,6 @@ impl Burst {
 
     const fn len(&self) -> usize {
         self.offsets.len() - 1
-    }
-
-    fn slots(&self) -> MutexGuard<'_, Vec<OutcomeSlot>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -111,7 +108,7 @@ impl OutcomeSetter {
 
     fn set(&mut self, outcome: BurstOutcome) {
         self.is_settled = true;
-        let before = std::mem::replace(&mut self.burst.slots()[self.index], OutcomeSlot::Settled(outcome));
+        let before = std::mem::replace(&mut self.burst.slots.lock()[self.index], OutcomeSlot::Settled(outcome));
         if let OutcomeSlot::Pending(Some(waker)) = before {
             waker.wake();
         }

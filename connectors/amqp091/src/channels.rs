@@ -1,8 +1,9 @@
 //! Counts the channels of a connection and enforces the broker's channel limit.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use connector_api::{Fault, FaultKind};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::OpenError;
 
@@ -113,7 +114,7 @@ impl Drop for ChannelPermit {
 }
 
 fn lock(count: &Mutex<ChannelCounts>) -> MutexGuard<'_, ChannelCounts> {
-    count.lock().unwrap_or_else(PoisonError::into_inner)
+    count.lock()
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! Shuts down closed inlets and returns their prefetched messages to the queue.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::Fault;
 use futures_util::stream::Peekable;
 use futures_util::{FutureExt, StreamExt};
 use lapin::Consumer;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
@@ -61,7 +62,7 @@ impl ClosingInlets {
     pub(crate) fn register(&self, queue: &str) -> Registration {
         let (returning, returned) = watch::channel(());
         let (wanted, is_wanted) = oneshot::channel();
-        let mut queues = self.queues();
+        let mut queues = self.0.lock();
         queues.retain(|_, inlets| {
             inlets.retain(|inlet| inlet.returned.has_changed().is_ok());
             !inlets.is_empty()
@@ -74,7 +75,7 @@ impl ClosingInlets {
     /// for the same inlets.
     pub(crate) async fn finish(&self, queue: &str) {
         let mut pending = Vec::new();
-        for inlet in self.queues().get_mut(queue).into_iter().flatten() {
+        for inlet in self.0.lock().get_mut(queue).into_iter().flatten() {
             inlet.wanted = None;
             pending.push(inlet.returned.clone());
         }
@@ -82,10 +83,6 @@ impl ClosingInlets {
             // Completion is signaled by dropping the sender.
             let _ = returned.changed().await;
         }
-    }
-
-    fn queues(&self) -> MutexGuard<'_, HashMap<String, Vec<ClosingInlet>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -177,6 +174,6 @@ mod tests {
         drop(registration);
         assert_eq!(inlets.finish("orders").now_or_never(), Some(()));
         let _other = inlets.register("other");
-        assert_eq!(inlets.queues().len(), 1, "finished inlets are forgotten");
+        assert_eq!(inlets.0.lock().len(), 1, "finished inlets are forgotten");
     }
 }

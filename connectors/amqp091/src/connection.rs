@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_rs::Runtime;
@@ -14,6 +14,7 @@ use futures_util::future::{Either, join_all};
 use lapin::tcp::AsyncTcpStream;
 use lapin::{Connection, ConnectionProperties};
 use mqbridge_tls::ClientConfig;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -91,7 +92,7 @@ impl BrokerConnection {
                 connect((uri, addresses), settings, purpose, tls, Arc::clone(&line.0), cork.clone(), limit).await;
             connected.map_err(|error| {
                 // A failure before the AMQP handshake was recorded with more detail than lapin's error has.
-                let failure = line.0.state().failure.take();
+                let failure = line.0.state.lock().failure.take();
                 let with_certificate = settings.broker.tls.client.is_some();
                 let failure = failure.unwrap_or_else(|| ConnectError::from_handshake(uri, with_certificate, &error));
                 if line.0.is_rabbitmq.load(Ordering::Relaxed) {
@@ -102,7 +103,7 @@ impl BrokerConnection {
             })
         };
         let silent =
-            |_| ConnectError::Silent { peer: uri.endpoint(), stage: line.0.state().stage, limit }.at_port_of(uri);
+            |_| ConnectError::Silent { peer: uri.endpoint(), stage: line.0.state.lock().stage, limit }.at_port_of(uri);
         let connection = timeout(limit, connecting).await.map_err(silent)??;
         let frame_max = connection.configuration().frame_max() as usize;
         let request_limit = RequestLimit {
@@ -158,13 +159,13 @@ impl BrokerConnection {
 
     /// Returns a channel that an earlier query has [left](Self::keep), or else a new one.
     pub(crate) async fn spare_channel(&self) -> Result<BrokerChannel, OpenError> {
-        let spare = self.spare_channels.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let spare = self.spare_channels.lock().pop();
         if let Some(channel) = spare { Ok(channel) } else { self.channel().await }
     }
 
     /// Keeps an open channel for the next query.
     pub(crate) fn keep(&self, channel: BrokerChannel) {
-        self.spare_channels.lock().unwrap_or_else(PoisonError::into_inner).push(channel);
+        self.spare_channels.lock().push(channel);
     }
 
     pub(crate) fn backlog(&self) -> &Backlog {
@@ -173,7 +174,7 @@ impl BrokerConnection {
 
     /// Registers a channel whose settlements [`close`](Self::close) waits for.
     pub(crate) fn register(&self, deliveries: &Arc<ChannelDeliveries>) {
-        let mut inlets = self.inlets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inlets = self.inlets.lock();
         inlets.retain(|inlet| inlet.strong_count() > 0);
         inlets.push(Arc::downgrade(deliveries));
     }
@@ -181,7 +182,7 @@ impl BrokerConnection {
     /// Closes the connection gracefully, and closes the socket after `limit` at the latest.
     pub(crate) async fn close(&self, limit: Duration) {
         self.backlog().disable();
-        let inlets = std::mem::take(&mut *self.inlets.lock().unwrap_or_else(PoisonError::into_inner));
+        let inlets = std::mem::take(&mut *self.inlets.lock());
         let inlets: Vec<_> = inlets.iter().filter_map(Weak::upgrade).collect();
         let closing = async {
             join_all(inlets.iter().map(|inlet| inlet.prepare_close())).await;
@@ -310,23 +311,19 @@ impl Default for SocketState {
 }
 
 impl SocketHandle {
-    fn state(&self) -> MutexGuard<'_, SocketState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn reach(&self, stage: ConnectStage) {
-        self.state().stage = stage;
+        self.state.lock().stage = stage;
     }
 
     /// Records the typed error and returns a copy of its text for lapin.
     fn fail(&self, error: ConnectError) -> lapin::Error {
         let told = std::io::Error::other(error.to_string());
-        self.state().failure = Some(error);
+        self.state.lock().failure = Some(error);
         told.into()
     }
 
     fn take_up(&self, stream: TcpStream) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.hung_up {
             let _ = stream.shutdown(Shutdown::Both);
         } else {
@@ -336,7 +333,7 @@ impl SocketHandle {
 
     fn hang_up(&self) {
         self.backlog.disable();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.hung_up = true;
         if let Some(stream) = state.stream.take() {
             // An error means that it is closed already.

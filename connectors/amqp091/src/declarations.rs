@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use connector_api::{BurstSettlement, DeliveryError, Fault, FaultKind, Message, Outlet, QueueDeclaration, Settlement};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryFutureExt};
+use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep, timeout};
 
 use crate::connection::BrokerConnection;
@@ -65,11 +66,11 @@ impl Declarations {
             needs_repair: AtomicBool::default(),
             keeps_expired: AtomicBool::default(),
         };
-        lock(&self.routes).insert(route.to_owned(), Arc::new(topology));
+        self.routes.lock().insert(route.to_owned(), Arc::new(topology));
     }
 
     pub(crate) fn forget(&self, route: &str) {
-        lock(&self.routes).remove(route);
+        self.routes.lock().remove(route);
     }
 
     pub(crate) fn keeps_expired(&self, route: &str) -> bool {
@@ -79,7 +80,7 @@ impl Declarations {
     /// Returns the declaration error that blocks the route, if any.
     pub(crate) fn held_up(&self, route: &str) -> Option<Fault> {
         let topology = self.of(route)?;
-        let problem = lock(&topology.problem).clone()?;
+        let problem = topology.problem.lock().clone()?;
         problem.stops_route.then_some(problem.fault)
     }
 
@@ -95,7 +96,7 @@ impl Declarations {
         let problem = outcome
             .unwrap_or_else(Some)
             .map(|error| DeclareFailure { fault: reporter.explain(error.into()), stops_route });
-        let previous = std::mem::replace(&mut *lock(&topology.problem), problem.clone());
+        let previous = std::mem::replace(&mut *topology.problem.lock(), problem.clone());
         let Some(problem) = problem else { return Ok(()) };
         if previous.as_ref() != Some(&problem) {
             let words = problem.fault.reveal();
@@ -150,7 +151,7 @@ impl Declarations {
     }
 
     fn of(&self, route: &str) -> Option<Arc<Topology>> {
-        lock(&self.routes).get(route).cloned()
+        self.routes.lock().get(route).cloned()
     }
 }
 
@@ -200,8 +201,4 @@ impl Topology {
             error.fault().edit(|it| it.reason.push_str("; the route declares its queue and binding again")),
         )
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

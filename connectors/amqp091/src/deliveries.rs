@@ -4,13 +4,14 @@ pub(crate) mod barrier;
 pub(crate) mod window;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use connector_api::{Disposition, Fault, QueueCounts, Receipt};
 use futures_util::FutureExt;
 use lapin::Consumer;
 use lapin::options::{BasicAckOptions, BasicNackOptions, BasicRejectOptions};
 use lapin::types::ShortString;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell};
 use tokio::time::sleep;
 
@@ -110,7 +111,7 @@ impl ChannelDeliveries {
     /// broker closes a channel that receives an unknown tag.
     pub(crate) fn receipt(self: &Arc<Self>, tag: u64) -> Receipt {
         self.account.release_oldest();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.open += 1;
         state.hold(tag);
         let this = Arc::clone(self);
@@ -120,14 +121,14 @@ impl ChannelDeliveries {
     /// Marks a delivery that was never handed out for requeueing.
     pub(crate) fn put_back(&self, tag: u64) {
         self.account.release_oldest();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.hold(tag);
         state.put_back.push(tag);
     }
 
     /// Requeues the marked deliveries, in delivery order.
     pub(crate) fn requeue_pending(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut tags = std::mem::take(&mut state.put_back);
         tags.sort_unstable();
         for tag in tags {
@@ -140,10 +141,10 @@ impl ChannelDeliveries {
 
     /// Cancels the consumer, and waits for [`Self::on_handed_out`].
     pub(crate) async fn cancel(&self, tag: ShortString) -> lapin::Result<()> {
-        self.state().is_cancelled = true;
+        self.state.lock().is_cancelled = true;
         self.channel.cancel(tag).await?;
         // The queue has applied the earlier settlements before it answers.
-        self.state().frames_sent = 0;
+        self.state.lock().frames_sent = 0;
         self.handed_out.notified().await;
         Ok(())
     }
@@ -170,7 +171,7 @@ impl ChannelDeliveries {
     }
 
     pub(crate) fn is_cancelled(&self) -> bool {
-        self.state().is_cancelled
+        self.state.lock().is_cancelled
     }
 
     pub(crate) fn on_handed_out(&self) {
@@ -179,7 +180,7 @@ impl ChannelDeliveries {
 
     /// Requeues the marked deliveries, and from now on requeues each further one immediately.
     pub(crate) fn leave(&self) {
-        self.state().is_left = true;
+        self.state.lock().is_left = true;
         self.requeue_pending();
     }
 
@@ -190,21 +191,21 @@ impl ChannelDeliveries {
 
     /// Returns whether every receipt has a disposition.
     pub(crate) fn are_settled(&self) -> bool {
-        self.state().open == 0
+        self.state.lock().open == 0
     }
 
     /// Returns whether the queue has sent a new delivery for every settled one.
     pub(crate) fn is_refilled(&self) -> bool {
-        self.account.delivered() >= self.state().settled + u64::from(self.source.prefetch)
+        self.account.delivered() >= self.state.lock().settled + u64::from(self.source.prefetch)
     }
 
     /// Waits until closing the channel cannot lose the settlements made so far.
     pub(crate) async fn prepare_close(&self) {
         self.flush();
-        if self.state().frames_sent <= barrier::SOFT_LIMIT {
+        if self.state.lock().frames_sent <= barrier::SOFT_LIMIT {
             return;
         }
-        if self.is_cancelled() || self.state().is_left {
+        if self.is_cancelled() || self.state.lock().is_left {
             // The consumer is cancelled, so there is nothing to observe.
             sleep(barrier::TIMEOUT).await;
         } else {
@@ -213,7 +214,7 @@ impl ChannelDeliveries {
     }
 
     fn settle(&self, tag: u64, disposition: Disposition) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.open = state.open.saturating_sub(1);
         match disposition {
             Disposition::Accept => {
@@ -241,7 +242,7 @@ impl ChannelDeliveries {
 
     /// Sends one acknowledgment for the accepted tags before the first held one, and one each for the rest.
     pub(crate) fn flush(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut tags = std::mem::take(&mut state.accepted);
         tags.sort_unstable();
         let first_held = state.held.first();
@@ -252,10 +253,6 @@ impl ChannelDeliveries {
         for &tag in rest {
             state.send(1, self.channel.raw.basic_ack(tag, BasicAckOptions::default()));
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, SettlementState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,13 +6,14 @@
 //! cluster. RabbitMQ 3 does the same over a message for such an address, which would fail all routes again and again.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{Address, DeliveryError, Fault, FaultKind, Message};
 use lapin::protocol::{AMQPErrorKind, AMQPHardError, AMQPSoftError};
 use lapin::types::{ShortString, is_sendable_short_string};
 use lapin::{Channel, ErrorKind};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -67,7 +68,7 @@ impl DirectReplies {
             return HashMap::new();
         }
         let _turn = timeout(MAX_WAIT, self.turn.acquire()).await;
-        let (mut probe, mut errors) = (self.idle().take(), HashMap::new());
+        let (mut probe, mut errors) = (self.idle.lock().take(), HashMap::new());
         for address in addresses {
             // An address that AMQP cannot carry is refused when it is encoded.
             if !is_sendable_short_string(address) {
@@ -96,7 +97,7 @@ impl DirectReplies {
                 }
             }
         }
-        let spare = probe.and_then(|probe| self.idle().replace(probe));
+        let spare = probe.and_then(|probe| self.idle.lock().replace(probe));
         if let Some(spare) = spare {
             spare.link.close(PROBE_CLOSE_LIMIT).await;
         }
@@ -105,14 +106,10 @@ impl DirectReplies {
 
     pub(crate) async fn close(&self, limit: Duration) {
         // The socket of a running check is closed when the connector is dropped.
-        let probe = self.idle().take();
+        let probe = self.idle.lock().take();
         if let Some(probe) = probe {
             probe.link.close(limit).await;
         }
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Option<Probe>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The probe is out of its slot meanwhile, so a timeout discards it.

@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
 use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
 
 /// Drives the two futures of each message: the write, `W`, and the confirm that the write returns, `C`. The message's
 /// handle `T` is returned with the outcome.
@@ -108,7 +109,7 @@ where
             }
         }
         let mut batch = std::mem::take(&mut self.batch);
-        std::mem::swap(&mut batch, &mut *self.woken.list());
+        std::mem::swap(&mut batch, &mut *self.woken.list.lock());
         for index in &batch {
             if let Some((subject, outcome)) = self.poll_confirm(*index) {
                 ended(subject, outcome);
@@ -123,7 +124,7 @@ where
     /// Ready when the next round has something to poll.
     pub(crate) fn poll_moved(&self, context: &Context<'_>) -> Poll<()> {
         self.woken.task.register(context.waker());
-        let moved = self.woken.written.load(Ordering::SeqCst) || !self.woken.list().is_empty();
+        let moved = self.woken.written.load(Ordering::SeqCst) || !self.woken.list.lock().is_empty();
         if moved { Poll::Ready(()) } else { Poll::Pending }
     }
 
@@ -197,10 +198,6 @@ struct Wakeups {
 }
 
 impl Wakeups {
-    fn list(&self) -> MutexGuard<'_, Vec<usize>> {
-        self.list.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn note_written(&self) {
         // Load before swapping, to avoid contention on the cache line.
         if !self.written.load(Ordering::SeqCst) && !self.written.swap(true, Ordering::SeqCst) {
@@ -239,7 +236,7 @@ impl Wake for ConfirmWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         if !self.queued.swap(true, Ordering::SeqCst) {
-            let mut list = self.woken.list();
+            let mut list = self.woken.list.lock();
             let first = list.is_empty();
             list.push(self.index);
             drop(list);
@@ -271,12 +268,12 @@ mod tests {
 
     impl FakeLapin {
         fn future(&self) -> (usize, Pin<Box<dyn Future<Output = Outcome>>>) {
-            let mut all = self.0.lock().unwrap();
+            let mut all = self.0.lock();
             let index = all.len();
             all.push(Promise::default());
             let this = self.clone();
             let future = poll_fn(move |context| {
-                let promise = &mut this.0.lock().unwrap()[index];
+                let promise = &mut this.0.lock()[index];
                 promise.waker = Some(context.waker().clone());
                 promise.outcome.map_or(Poll::Pending, Poll::Ready)
             });
@@ -285,7 +282,7 @@ mod tests {
 
         fn resolve(&self, index: usize, outcome: Outcome) {
             let waker = {
-                let promise = &mut self.0.lock().unwrap()[index];
+                let promise = &mut self.0.lock()[index];
                 promise.outcome = Some(outcome);
                 promise.waker.take()
             };

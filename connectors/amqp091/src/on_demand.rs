@@ -2,12 +2,13 @@
 //!
 //! Each channel costs the broker several processes and counts towards its limits, which matters with thousands of routes.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use connector_api::{BurstSettlement, DeliveryError, Fault, FaultKind, Message, Outlet, Settlement};
 use futures_util::future::{BoxFuture, ready};
 use futures_util::{FutureExt, StreamExt, stream};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use crate::connection::CHANNEL_RELEASE_DELAY;
@@ -130,5 +131,5 @@ impl Outlet for OnDemandOutlet {
 }
 
 fn lock(slot: &Mutex<Slot>) -> MutexGuard<'_, Slot> {
-    slot.lock().unwrap_or_else(PoisonError::into_inner)
+    slot.lock()
 }

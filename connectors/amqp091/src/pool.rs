@@ -1,11 +1,12 @@
 //! The pool of a connector's connections for one purpose: publishing or consuming.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind, Status, reconnect};
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -55,7 +56,7 @@ impl Drop for OwnConnection {
     fn drop(&mut self) {
         self.supervised.stop();
         if let Some(pool) = self.pool.upgrade() {
-            pool.state().further.remove(&self.number);
+            pool.state.lock().further.remove(&self.number);
         }
     }
 }
@@ -77,7 +78,7 @@ impl ConnectionPool {
 
     /// Starts the first connection, unless it has already been started.
     pub(crate) fn start(&self) {
-        self.state().first.start();
+        self.state.lock().first.start();
     }
 
     /// Starts the first connection like [`start`](Self::start) and subscribes to the [`PoolStatus`].
@@ -93,7 +94,7 @@ impl ConnectionPool {
 
     /// Returns the reason why a route is waiting for a channel although the first connection is up.
     pub(crate) fn held_up(&self, route: &str) -> Option<Fault> {
-        self.reasons().get(route).cloned()
+        self.held_up.lock().get(route).cloned()
     }
 
     /// Opens a route's outlet or inlet by calling `open` on a connection, and retries until that succeeds.
@@ -156,7 +157,7 @@ impl ConnectionPool {
     ) -> Option<(Arc<BrokerConnection>, OwnConnection)> {
         let node = self.settings.broker.uris.current().uris.iter().position(|uri| uri.to_string() == shared.peer);
         let own = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if state.further.range(FIRST_OWN..).count() >= MAX_OWN_CONNECTIONS {
                 return None;
             }
@@ -171,7 +172,7 @@ impl ConnectionPool {
 
     /// Closes the further connections that have no channel, and on which none is being opened.
     pub(crate) fn close_unused(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let unused =
             state.further.extract_if(.., |_, supervised| Arc::strong_count(supervised) == 1 && supervised.is_unused());
         unused.for_each(|(_, supervised)| supervised.stop());
@@ -179,7 +180,7 @@ impl ConnectionPool {
 
     /// Starts closing all connections permanently.
     pub(crate) fn stop(&self) {
-        self.state().is_closed = true;
+        self.state.lock().is_closed = true;
         self.all().iter().for_each(|supervised| supervised.stop());
     }
 
@@ -191,7 +192,7 @@ impl ConnectionPool {
 
     /// Returns the connection with this zero-based index, creating it on first use.
     fn supervised(&self, number: usize) -> Arc<SupervisedConnection> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(supervised) = if number == 0 { Some(&state.first) } else { state.further.get(&number) } {
             return Arc::clone(supervised);
         }
@@ -231,7 +232,7 @@ impl ConnectionPool {
     fn hold_up(&self, route: &str, fault: Fault) {
         let fault = self.settings.reporter.explain(fault);
         self.log_retry(route, &fault.reveal().reason);
-        self.reasons().insert(route.to_owned(), fault);
+        self.held_up.lock().insert(route.to_owned(), fault);
     }
 
     fn log_retry(&self, route: &str, reason: &str) {
@@ -243,16 +244,8 @@ impl ConnectionPool {
     }
 
     fn all(&self) -> Vec<Arc<SupervisedConnection>> {
-        let state = self.state();
+        let state = self.state.lock();
         std::iter::once(&state.first).chain(state.further.values()).cloned().collect()
-    }
-
-    fn state(&self) -> MutexGuard<'_, PoolState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn reasons(&self) -> MutexGuard<'_, HashMap<String, Fault>> {
-        self.held_up.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -264,6 +257,6 @@ struct WaitReasonGuard<'a> {
 
 impl Drop for WaitReasonGuard<'_> {
     fn drop(&mut self) {
-        self.pool.reasons().remove(self.route);
+        self.pool.held_up.lock().remove(self.route);
     }
 }

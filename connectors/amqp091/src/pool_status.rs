@@ -1,9 +1,9 @@
 //! Combines the status of a pool's connections.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use connector_api::Status;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// The status of the first connection, or `Blocked` if that one is up and another is blocked. RabbitMQ blocks only the
@@ -22,7 +22,7 @@ impl PoolStatus {
 
     /// Records the status of the connection with this zero-based index.
     pub(crate) fn set(&self, number: usize, status: Status) {
-        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.connections.lock();
         if number > 0 && status == Status::Closed {
             connections.remove(&number);
         } else {

@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{DeliveryError, Fault, FaultKind, Reporter};
 use lapin::Channel;
 use lapin::options::BasicPublishOptions;
 use lapin::types::ShortString;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -112,18 +113,18 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
 
     /// Hands a message to lapin. Messages are published in call order.
     pub(crate) fn start(&self, publish: Publish, settler: OutcomeSetter) {
-        let mut work = self.work();
+        let mut work = self.0.lock();
         let address = work.address_of(&publish);
         work.take(publish, PendingPublish { settler, address });
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.work().is_idle()
+        self.0.lock().is_idle()
     }
 
     /// Signals that no more messages will be started.
     pub(crate) fn finish(&self) {
-        let mut work = self.work();
+        let mut work = self.0.lock();
         work.outlet_lives = false;
         work.flight.wake();
     }
@@ -142,12 +143,12 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
             if moved == 0 {
                 tokio::select! {
                     biased;
-                    fault = loss(&mut lost) => return self.work().give_up(fault),
-                    () = poll_fn(|context| self.work().flight.poll_moved(context)) => {}
-                    () = &mut no_confirm => return self.work().abandon_after_timeout(limit),
+                    fault = loss(&mut lost) => return self.0.lock().give_up(fault),
+                    () = poll_fn(|context| self.0.lock().flight.poll_moved(context)) => {}
+                    () = &mut no_confirm => return self.0.lock().abandon_after_timeout(limit),
                 }
             }
-            let mut work = self.work();
+            let mut work = self.0.lock();
             moved = work.round();
             if !work.outlet_lives && work.is_idle() {
                 return;
@@ -158,7 +159,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
     /// Resolves when messages have been in flight for `limit` without progress. The timeout restarts when the broker
     /// unblocks the connection.
     async fn no_confirm(&self, ConfirmTimeout { limit, mut blocked }: ConfirmTimeout) {
-        let mut seen = self.work().moves;
+        let mut seen = self.0.lock().moves;
         let mut quiet = 0;
         while quiet < PROGRESS_CHECKS {
             if *blocked.borrow_and_update() {
@@ -173,16 +174,12 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
                     return std::future::pending().await;
                 },
                 () = sleep(limit / PROGRESS_CHECKS) => {
-                    let work = self.work();
+                    let work = self.0.lock();
                     quiet = if work.is_idle() || work.moves != seen { 0 } else { quiet + 1 };
                     seen = work.moves;
                 }
             }
         }
-    }
-
-    fn work(&self) -> MutexGuard<'_, PublisherState<W>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,10 +4,11 @@
 //! consuming connection pauses while a route leaves its deliveries unread.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use connector_api::{Fault, FaultKind, InletError, StreamReader};
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 
 use crate::connection::BrokerConnection;
 use crate::declarations::{Declarations, Usage};
@@ -47,7 +48,7 @@ impl ReadingPools {
         declarations: &Declarations,
     ) -> Result<Box<dyn StreamReader>, InletError> {
         let count = self.settings.broker.uris.current().uris.len();
-        let first = self.state().by_stream.get(name).copied().unwrap_or(0);
+        let first = self.state.lock().by_stream.get(name).copied().unwrap_or(0);
         let remedy = format!("run rabbitmq-streams add_replica {name:?} NODE");
         let mut refusing = Vec::new();
         for index in (first..first + count).map(|index| index % count) {
@@ -59,7 +60,7 @@ impl ReadingPools {
             match pool.open(route, open).await {
                 (peer, Err(error)) if lacks_replica(&error.to_string()) => refusing.push(peer),
                 (_, opened) => {
-                    self.state().by_stream.insert(name.to_owned(), index);
+                    self.state.lock().by_stream.insert(name.to_owned(), index);
                     for peer in refusing {
                         tracing::warn!(
                             event = "stream_without_replica",
@@ -114,7 +115,7 @@ impl ReadingPools {
 
     /// Closes all connections permanently.
     pub(crate) fn close(&self) -> impl Future<Output = ()> + use<> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.is_closed = true;
         let pools: Vec<_> = state.pools.values().cloned().collect();
         for pool in &pools {
@@ -124,7 +125,7 @@ impl ReadingPools {
     }
 
     fn pool(&self, index: usize) -> Arc<ConnectionPool> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let settings = || Arc::new(Settings { first_uri: index, ..Settings::clone(&self.settings) });
         let new = || Arc::new(ConnectionPool::new(ConnectionPurpose::Reading, &settings()));
         let pool = Arc::clone(state.pools.entry(index).or_insert_with(new));
@@ -134,9 +135,5 @@ impl ReadingPools {
             pool.start();
         }
         pool
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

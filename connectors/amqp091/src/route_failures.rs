@@ -1,10 +1,10 @@
 use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use connector_api::reconnect;
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
 
 /// For this long after a request has made the broker close a connection, other queues may have the same trouble.
@@ -41,63 +41,68 @@ struct FailureRecord {
 impl RouteFailures {
     /// Records that the route lost a channel.
     pub(crate) fn failed(&self, route: &str) {
-        let mut records = self.records();
+        let mut records = self.records.lock();
         let record = records.entry(route.to_owned()).or_default();
         record.failures = record.failures.saturating_add(1);
     }
 
     /// Resets the route's backoff after a success.
     pub(crate) fn reset_backoff(&self, route: &str) {
-        if let Some(record) = self.records().get_mut(route) {
+        if let Some(record) = self.records.lock().get_mut(route) {
             record.failures = 0;
         }
     }
 
     pub(crate) fn isolate(&self, route: &str) {
-        self.records().entry(route.to_owned()).or_default().is_isolated = true;
+        self.records.lock().entry(route.to_owned()).or_default().is_isolated = true;
     }
 
     pub(crate) fn end_isolation(&self, route: &str) {
-        if let Some(record) = self.records().get_mut(route) {
+        if let Some(record) = self.records.lock().get_mut(route) {
             record.is_isolated = false;
         }
     }
 
     pub(crate) fn is_isolated(&self, route: &str) -> bool {
-        self.records().get(route).is_some_and(|record| record.is_isolated)
+        self.records.lock().get(route).is_some_and(|record| record.is_isolated)
     }
 
     /// Records that the broker has closed a connection over a request.
     pub(crate) fn on_connection_closed(&self) {
-        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::pin(sleep(TROUBLE)));
+        *self.trouble.lock() = Some(Box::pin(sleep(TROUBLE)));
     }
 
     /// Returns whether the broker has recently closed a connection over a request of any route.
     pub(crate) fn has_trouble(&self) -> bool {
-        let mut trouble = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut trouble = self.trouble.lock();
         trouble.take_if(|until| until.now_or_never().is_some());
         trouble.is_some()
     }
 
     /// Clears the route's history when it starts, since its configuration may have changed.
     pub(crate) fn begin(&self, route: &str) {
-        self.records().remove(route);
+        self.records.lock().remove(route);
     }
 
     /// Returns the delay before the route's next outlet or inlet is opened.
     pub(crate) fn pause(&self, route: &str) -> Option<Duration> {
-        self.records().get(route).map(|record| record.failures).filter(|failures| *failures > 0).map(reconnect::delay)
+        self.records
+            .lock()
+            .get(route)
+            .map(|record| record.failures)
+            .filter(|failures| *failures > 0)
+            .map(reconnect::delay)
     }
 
     /// Returns how many messages the route's next outlet must publish one at a time.
     pub(crate) fn cautious(&self, route: &str) -> usize {
-        self.records().get(route).map_or(0, |record| record.cautious)
+        self.records.lock().get(route).map_or(0, |record| record.cautious)
     }
 
     /// Records that the broker closed the channel over one of `in_flight` messages, of which `message_id` is the first.
     /// Returns `true` if that message has now closed the channel on its own twice in a row.
     pub(crate) fn is_poison_message(&self, route: &str, in_flight: usize, message_id: &str) -> bool {
-        let mut records = self.records();
+        let mut records = self.records.lock();
         let record = records.entry(route.to_owned()).or_default();
         if in_flight > 1 {
             record.cautious = in_flight;
@@ -110,10 +115,6 @@ impl RouteFailures {
             record.suspect = Some(message_id.to_owned());
         }
         again
-    }
-
-    fn records(&self) -> MutexGuard<'_, HashMap<String, FailureRecord>> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

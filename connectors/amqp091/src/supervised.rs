@@ -3,9 +3,10 @@
 //! Publishing and consuming use separate connections, so that a broker that blocks publishers does not block consumers:
 //! lapin writes nothing to a blocked connection, not even acknowledgments.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use connector_api::Status;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -56,7 +57,7 @@ impl SupervisedConnection {
 
     /// Starts the supervisor, unless it has already been started.
     pub(crate) fn start(&self) {
-        let mut lifecycle = self.lifecycle();
+        let mut lifecycle = self.lifecycle.lock();
         if matches!(*lifecycle, Lifecycle::New) {
             let stop = CancellationToken::new();
             *lifecycle = Lifecycle::Running(stop.clone().drop_guard());
@@ -108,7 +109,7 @@ impl SupervisedConnection {
 
     /// Starts closing the connection permanently.
     pub(crate) fn stop(&self) {
-        let was = std::mem::replace(&mut *self.lifecycle(), Lifecycle::Closed);
+        let was = std::mem::replace(&mut *self.lifecycle.lock(), Lifecycle::Closed);
         if matches!(was, Lifecycle::New) {
             self.shared.set_status(Status::Closed);
         }
@@ -121,9 +122,5 @@ impl SupervisedConnection {
         if timeout(CLOSE_LIMIT + CLOSE_LIMIT / 5, status.wait_for(|status| *status == Status::Closed)).await.is_err() {
             self.shared.set_status(Status::Closed);
         }
-    }
-
-    fn lifecycle(&self) -> MutexGuard<'_, Lifecycle> {
-        self.lifecycle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

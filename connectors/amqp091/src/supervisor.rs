@@ -1,11 +1,12 @@
 //! The task that supervises a connection: it connects, monitors, reports the status and reconnects.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{Credentials, Fault, FaultKind, Status, reconnect};
 use futures_util::{Stream, StreamExt};
 use lapin::Event;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -44,7 +45,7 @@ impl SharedStatus {
     }
 
     pub(crate) fn limit(&self) -> MutexGuard<'_, Option<ChannelLimit>> {
-        self.limit.lock().unwrap_or_else(PoisonError::into_inner)
+        self.limit.lock()
     }
 }
 

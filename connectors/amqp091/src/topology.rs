@@ -2,7 +2,7 @@
 //! type and arguments do not matter, and neither does the permission to configure it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use connector_api::{BrokerEntity, Fault, FaultKind, QueueDeclaration};
 use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions};
@@ -46,11 +46,11 @@ impl From<DeclareError> for Fault {
 
 /// Lets routes that share a queue create it once, while other queues do not wait for it.
 #[derive(Default)]
-pub(crate) struct CreationLocks(std::sync::Mutex<HashMap<String, Weak<Mutex<()>>>>);
+pub(crate) struct CreationLocks(parking_lot::Mutex<HashMap<String, Weak<Mutex<()>>>>);
 
 impl CreationLocks {
     fn lock(&self, queue: &QueueDeclaration) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
-        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.0.lock();
         locks.retain(|_, lock| lock.strong_count() > 0);
         // The queue for dead letters is created with it, and may be shared.
         let entry = locks.entry(queue.dead_letters.as_ref().unwrap_or(&queue.name).clone()).or_default();

@@ -2,9 +2,10 @@
 //! failing or blocked.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::sync::{Arc, Once};
 
 use connector_api::{BrokerUri, Credentials, Fault, FaultKind, Reporter, SharedCredentials, Status, reconnect};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task;
 use tokio::time::{Duration, sleep, timeout};
@@ -80,7 +81,7 @@ impl Direction {
     /// Opens a connection for a route, to the broker that was last connected or else to another. A broker can keep the
     /// monitoring connection and accept no new ones.
     pub(crate) async fn connect(&self, route: &str) -> Result<Connection, BrokerError> {
-        let last = self.state().uri.clone().ok_or_else(|| BrokerError::new("no broker has been reached yet"))?;
+        let last = self.state.lock().uri.clone().ok_or_else(|| BrokerError::new("no broker has been reached yet"))?;
         let error = match self.open_another(&last, route).await {
             // A refused login is not repeated elsewhere, because brokers may lock the account.
             Err(error) if error.fault.kind() != FaultKind::Login => error,
@@ -89,7 +90,7 @@ impl Direction {
         let credentials = self.credentials.current();
         for uri in credentials.uris.iter().filter(|uri| credentials.uri_for(&last) != Some(uri)) {
             if let Ok(connection) = self.open_another(uri, route).await {
-                self.state().uri = Some(uri.clone());
+                self.state.lock().uri = Some(uri.clone());
                 return Ok(connection);
             }
         }
@@ -116,7 +117,7 @@ impl Direction {
     }
 
     pub(crate) async fn pause(&self, route: &str) {
-        let failures = self.state().failures.get(route).map(|(count, _)| *count);
+        let failures = self.state.lock().failures.get(route).map(|(count, _)| *count);
         if let Some(failures) = failures {
             sleep(reconnect::delay(failures)).await;
         }
@@ -124,18 +125,18 @@ impl Direction {
 
     /// Records a failure of the route. Returns whether the reason differs from the previous one.
     pub(crate) fn failed(&self, route: &str, reason: &str) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let (count, last) = state.failures.entry(route.to_owned()).or_default();
         *count = count.saturating_add(1);
         std::mem::replace(last, reason.to_owned()) != reason
     }
 
     pub(crate) fn reset_backoff(&self, route: &str) {
-        self.state().failures.remove(route);
+        self.state.lock().failures.remove(route);
     }
 
     pub(crate) fn set_address_limit(&self, route: &str, limit: Option<AddressLimit>) {
-        let limits = &mut self.state().address_limits;
+        let limits = &mut self.state.lock().address_limits;
         match limit {
             Some(limit) => limits.insert(route.to_owned(), limit),
             None => limits.remove(route),
@@ -143,28 +144,28 @@ impl Direction {
     }
 
     pub(crate) fn address_limit(&self, route: &str) -> Option<AddressLimit> {
-        self.state().address_limits.get(route).cloned()
+        self.state.lock().address_limits.get(route).cloned()
     }
 
     pub(crate) fn held_up(&self, route: &str) -> Option<Fault> {
-        let state = self.state();
+        let state = self.state.lock();
         let hold = state.outlets.values().filter(|(name, _)| name == route).find_map(|(_, hold)| hold.clone())?;
         Some(self.reporter.explain(hold))
     }
 
     /// Records whether the calling task's outlet is blocked.
     pub(crate) fn note_outlet(&self, route: &str, hold: Option<Fault>) {
-        self.state().outlets.insert(task::id(), (route.to_owned(), hold));
+        self.state.lock().outlets.insert(task::id(), (route.to_owned(), hold));
         self.show_holds();
     }
 
     pub(crate) fn forget_outlet(&self) {
-        self.state().outlets.remove(&task::id());
+        self.state.lock().outlets.remove(&task::id());
         self.show_holds();
     }
 
     fn show_holds(&self) {
-        let state = self.state();
+        let state = self.state.lock();
         let concerns_all = state.is_window_closed || state.outlets.values().all(|(_, hold)| hold.is_some());
         let hold = state.outlets.values().find_map(|(_, hold)| hold.as_ref()).filter(|_| concerns_all);
         self.status.send_if_modified(|status| {
@@ -216,7 +217,7 @@ impl Direction {
             };
             let (uri, opened) = self.reporter.connect(purpose, &mut failures, open, |status| self.show(status)).await;
             let peer = uri.to_string();
-            self.state().uri = Some(uri.clone());
+            self.state.lock().uri = Some(uri.clone());
             self.reporter.up(purpose, &peer, Some(opened.dialect.kind.name()));
             self.show(Status::Up { peer: peer.clone() });
             let mut watching = Box::pin(async {
@@ -259,15 +260,11 @@ impl Direction {
 
     async fn end_of(&self, connection: &mut Connection) -> BrokerError {
         loop {
-            self.state().is_window_closed = connection.session.window == 0;
+            self.state.lock().is_window_closed = connection.session.window == 0;
             self.show_holds();
             if let Err(fault) = connection.next().await {
                 return fault;
             }
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, DirectionState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use msmq::remote::{SecurityContext, SecurityError};
+use parking_lot::Mutex;
 use rskrb5::client::AsRepSession as Ticket;
 
 use crate::account::Account;
@@ -66,9 +67,9 @@ impl Client {
     pub fn login(&self, user: &str, keytab: &Path, host: &str) -> Result<Box<dyn SecurityContext>, SecurityError> {
         let host = service_host(host)?;
         let account = Account::from_keytab(user, keytab)?;
-        let shared = Arc::clone(lock(&self.tickets).entry((keytab.to_owned(), account.to_string())).or_default());
+        let shared = Arc::clone(self.tickets.lock().entry((keytab.to_owned(), account.to_string())).or_default());
         // Simultaneous logins wait here for the first one's tickets.
-        let mut tickets = lock(&shared);
+        let mut tickets = shared.lock();
         let ticket = self.service_ticket(&mut tickets, account, &host)?;
         // Still under the lock: a server takes two logins in the same microsecond for a replay.
         Ok(Box::new(Context::new(&ticket, host, (self.clock)())?))
@@ -125,9 +126,4 @@ pub(crate) fn service_host(host: &str) -> Result<String, SecurityError> {
         )));
     }
     Ok(host.trim_end_matches('.').to_lowercase())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Every change is a single assignment, so the value is valid after a panic.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

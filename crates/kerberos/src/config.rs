@@ -63,13 +63,10 @@ impl Reader {
             return Err(unreadable(path, &format_args!("more than {MAX_FILES} files are included")));
         }
         let bytes = read_file(path).map_err(|error| unreadable(path, &error))?;
-        if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
-            return Err(unreadable(path, &"it is in UTF-16, not UTF-8"));
-        }
-        let text = String::from_utf8_lossy(&bytes);
+        let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
         // The section, and the blocks that are open in it.
         let mut scope = Vec::new();
-        for line in text.trim_start_matches('\u{feff}').lines() {
+        for line in text.lines() {
             match line.trim().split_once([' ', '\t']) {
                 Some(("include", path)) => self.file(Path::new(path.trim()))?,
                 Some(("includedir", path)) => self.folder(Path::new(path.trim()))?,

@@ -8,7 +8,7 @@ mod host;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -24,6 +24,7 @@ use axum::routing::get;
 use bytes::Bytes;
 use msmq::Moment;
 use msmq::net::{Clock, Stop};
+use parking_lot::Mutex;
 use serde::Serialize;
 
 pub(crate) use self::history::HistoryExcerpt;
@@ -141,7 +142,7 @@ impl Page {
                 () = shutdown.requested() => return,
             };
             if let Ok(report) = report {
-                self.history.lock().unwrap_or_else(PoisonError::into_inner).record(self.clock.now(), &report);
+                self.history.lock().record(self.clock.now(), &report);
             }
         }
     }
@@ -159,12 +160,12 @@ impl Page {
     }
 
     fn history(&self, since: u64) -> HistoryExcerpt {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner).since(since)
+        self.history.lock().since(since)
     }
 
     fn set_aside(&self) -> Result<Bytes, serde_json::Error> {
         let now = self.clock.now();
-        let mut kept = self.set_aside.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.set_aside.lock();
         if let Some((at, bytes)) = &*kept
             && now.saturating_since(*at) < SET_ASIDE_LIFETIME
         {

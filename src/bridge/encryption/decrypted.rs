@@ -3,7 +3,9 @@
 //! A body is held only while its message is not on disk. The store's memory limit therefore bounds this table, too.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::security::ClearBody;
 use crate::store::Position;
@@ -21,17 +23,13 @@ pub(crate) struct DecryptedBodyGuard {
 
 impl DecryptedBodies {
     pub(crate) fn hold(&self, position: Position, body: ClearBody) -> DecryptedBodyGuard {
-        self.locked().insert(position, body);
+        self.0.lock().insert(position, body);
         DecryptedBodyGuard { bodies: self.clone(), position }
     }
 
     /// `None` if the message was written to disk or has been read before.
     pub(crate) fn take(&self, position: Position) -> Option<ClearBody> {
-        self.locked().remove(&position)
-    }
-
-    fn locked(&self) -> MutexGuard<'_, HashMap<Position, ClearBody>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().remove(&position)
     }
 }
 

@@ -5,12 +5,13 @@ mod jwe;
 mod tests;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use msmq::Moment;
 use msmq::net::Clock;
+use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::Semaphore;
 
 pub(crate) use self::jwe::JweOutcome;
@@ -251,12 +252,12 @@ impl BodyDecryptor {
     }
 
     fn keyring(&self) -> RwLockReadGuard<'_, Arc<Keyring>> {
-        self.0.keyring.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.keyring.read()
     }
 
     /// Replaces the private keys. Clears the cache if any key was removed.
     pub(crate) fn replace(&self, keyring: Keyring) {
-        let mut current = self.0.keyring.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.keyring.write();
         let is_all_kept = keyring.opens_all_of(&current);
         self.0.key_use.set_keys(&keyring, self.0.clock.now());
         *current = Arc::new(keyring);

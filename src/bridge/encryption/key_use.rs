@@ -3,15 +3,15 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
 use msmq::Moment;
 use msmq::wire::Guid;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::security::{KeyFingerprint, Keyring, PrivateKey, Provider};
-use crate::telemetry::text::span;
+use crate::text::span;
 
 /// Senders choose their GUIDs, so the table of each key needs a limit.
 const MAX_SENDERS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(4095);
@@ -73,7 +73,7 @@ pub(crate) struct KeySender {
 impl KeyUseTable {
     /// Keeps the records of the keys that `keyring` still has, and begins one for each new key.
     pub(super) fn set_keys(&self, keyring: &Keyring, now: Moment) {
-        let mut entries = self.locked();
+        let mut entries = self.0.lock();
         let mut before = std::mem::take(&mut *entries);
         let entry = |private: &PrivateKey| {
             let key = private.fingerprint();
@@ -88,7 +88,7 @@ impl KeyUseTable {
 
     /// Records a decrypted message, and warns when a sender first uses a key that has been replaced.
     pub(super) fn record(&self, key: KeyFingerprint, user: &KeyUser, now: Moment) {
-        let mut entries = self.locked();
+        let mut entries = self.0.lock();
         let Some(entry) = entries.iter_mut().find(|entry| entry.key == key) else { return };
         let is_former = entry.is_former;
         entry.last_used = Some(now);
@@ -124,11 +124,7 @@ impl KeyUseTable {
                 entry.senders.iter().take(NAMED_SENDERS).map(sender).collect()
             },
         };
-        self.locked().iter().map(key_use).collect()
-    }
-
-    fn locked(&self) -> MutexGuard<'_, Vec<Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().iter().map(key_use).collect()
     }
 }
 

@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use lru::LruCache;
 use msmq::Moment;
 use msmq::wire::Guid;
+use parking_lot::Mutex;
 
 use crate::security::CacheLimit;
 
@@ -32,14 +32,14 @@ impl KeyCacheMisses {
     }
 
     pub(super) fn count(&self, machine: Guid, address: IpAddr) {
-        let mut machines = self.locked();
+        let mut machines = self.machines.lock();
         let entry = machines.get_or_insert_mut(machine, || (0, address));
         *entry = (entry.0 + 1, address);
     }
 
     /// Warns that a machine has used a key that was evicted for `limit`.
     pub(super) fn report_eviction(&self, limit: CacheLimit, machine: Guid, now: Moment) {
-        let [memory, machines, keys] = &mut *self.next_report.lock().unwrap_or_else(PoisonError::into_inner);
+        let [memory, machines, keys] = &mut *self.next_report.lock();
         let (setting, next_report) = match limit {
             CacheLimit::Memory => ("memory", memory),
             CacheLimit::Machines => ("machines", machines),
@@ -60,16 +60,12 @@ impl KeyCacheMisses {
 
     /// Returns the machines with the most misses, as `GUID (ADDRESS): COUNT, …`; `None` before the first miss.
     pub(super) fn most(&self) -> Option<String> {
-        let mut machines: Vec<_> = self.locked().iter().map(|(machine, entry)| (*machine, *entry)).collect();
+        let mut machines: Vec<_> = self.machines.lock().iter().map(|(machine, entry)| (*machine, *entry)).collect();
         machines.sort_by_key(|(_, (misses, _))| Reverse(*misses));
         let named = machines.iter().take(NAMED);
         let named: Vec<_> =
             named.map(|(machine, (misses, address))| format!("{machine} ({address}): {misses}")).collect();
         (!named.is_empty()).then(|| named.join(", "))
-    }
-
-    fn locked(&self) -> MutexGuard<'_, LruCache<Guid, (u64, IpAddr)>> {
-        self.machines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -90,6 +86,6 @@ mod tests {
         }
         let most = misses.most().unwrap_or_default();
         assert!(most.starts_with(&format!("{frequent} (192.0.2.1): 10, ")), "{most}");
-        assert_eq!((most.split(", ").count(), misses.locked().len()), (NAMED, TRACKED.get()));
+        assert_eq!((most.split(", ").count(), misses.machines.lock().len()), (NAMED, TRACKED.get()));
     }
 }

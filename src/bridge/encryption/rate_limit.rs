@@ -1,10 +1,10 @@
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use lru::LruCache;
 use msmq::Moment;
+use parking_lot::Mutex;
 
 use crate::bridge::services::peers::network::network;
 
@@ -82,7 +82,7 @@ impl RsaRateLimiter {
 
     /// Takes one operation for `address`, if there is one left.
     pub(crate) fn take(&self, address: IpAddr, now: Moment) -> TokenGrant {
-        let mut allowances = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut allowances = self.0.lock();
         let full = || TokenBucket::full(BURST, REFILL, now);
         allowances.get_or_insert_mut(network(address), full).take(now)
     }

@@ -1,8 +1,9 @@
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use connector_api::{Fault, FaultKind};
 use msmq::wire::{SecurityHeader, SecurityItem, UserMessage};
+use parking_lot::Mutex;
 
 use super::protector::{MessageProtector, RecipientKey};
 use crate::config::{Reseal, ResealForm};
@@ -104,7 +105,7 @@ impl Reencryptor {
         if bits >= least {
             return;
         }
-        let logged = self.short.lock().unwrap_or_else(PoisonError::into_inner).replace(key.clone());
+        let logged = self.short.lock().replace(key.clone());
         if logged.as_ref() != Some(key) {
             tracing::warn!(
                 event = "jwe_key_short", machine = %self.reseal.machine, bits, least,

@@ -1,10 +1,11 @@
 //! Signs outgoing messages (MS-MQQB 3.1.7.1.4). Everything that a message can make fail comes first, so that a route can
 //! go on to its next message while the RSA operation runs.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use connector_api::{Fault, FaultKind};
 use msmq::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage};
+use parking_lot::RwLock;
 
 use super::protector::{Credentials, ProtectError};
 use crate::bridge::services::cpu_pool::CpuPool;
@@ -37,11 +38,11 @@ impl MessageSigner {
     }
 
     pub(super) fn replace(&self, credentials: Option<Credentials>) {
-        *self.credentials.write().unwrap_or_else(PoisonError::into_inner) = credentials.map(Arc::new);
+        *self.credentials.write() = credentials.map(Arc::new);
     }
 
     pub(super) fn credentials(&self) -> Result<Arc<Credentials>, ProtectError> {
-        let credentials = self.credentials.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let credentials = self.credentials.read().clone();
         credentials.ok_or_else(|| ProtectError::later("cannot sign the message: the bridge has no signing certificate"))
     }
 

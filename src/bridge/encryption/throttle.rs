@@ -1,9 +1,10 @@
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use lru::LruCache;
 use msmq::net::Clock;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::rate_limit::{ADDRESSES, TokenBucket, TokenGrant};
@@ -74,7 +75,7 @@ impl DecryptionThrottle {
     }
 
     fn line(&self, address: IpAddr) -> Arc<AddressThrottle> {
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.lines.lock();
         let new = || {
             let failures = TokenBucket::full(BURST, REFILL, self.clock.now());
             let budget = Mutex::new(FailureBudget { failures, pending: 0 });
@@ -87,7 +88,7 @@ impl DecryptionThrottle {
 impl AddressThrottle {
     /// Starts an attempt, or returns the time at which the next one is allowed.
     fn try_begin(&self, clock: Clock) -> Result<(), msmq::Moment> {
-        let mut budget = self.budget.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut budget = self.budget.lock();
         if budget.failures.left(clock.now()) <= budget.pending {
             return Err(budget.failures.next());
         }
@@ -105,7 +106,7 @@ impl DecryptionAttempt {
 
 impl Drop for DecryptionAttempt {
     fn drop(&mut self) {
-        let mut budget = self.line.budget.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut budget = self.line.budget.lock();
         budget.pending = budget.pending.saturating_sub(1);
         let now = self.clock.now();
         if self.failed {

@@ -3,9 +3,10 @@
 //! In the store, the queues of such a computer begin with its name: `warehouse\private$\orders`.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use msmq::wire::{DirectName, Guid, Protocol};
+use parking_lot::Mutex;
 
 use super::registered::{DirectoryQueueIds, QueueIdRecords};
 use crate::config::{ForeignComputer, ForeignComputers};
@@ -102,7 +103,7 @@ impl ForeignComputerTable {
                 DirectoryQueueIds { shown_as: &computer.config.name, guid, private_id: None },
             );
         };
-        if computer.reported.lock().unwrap_or_else(PoisonError::into_inner).replace(guid) != Some(guid) {
+        if computer.reported.lock().replace(guid) != Some(guid) {
             tracing::warn!(event = "guid_differs", reason = %reason, "the directory lists a different GUID for a \
                 foreign computer than the bridge uses for it -> do what the field \"reason\" says");
         }

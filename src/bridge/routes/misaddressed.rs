@@ -3,9 +3,10 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use msmq::net::{Peer, SessionCloser};
+use parking_lot::Mutex;
 
 /// The sessions that sent transactional messages addressed to another machine. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -25,7 +26,7 @@ impl MisaddressedSessions {
     /// Records that a message for `name` was left with its sender. Returns `true` if the name is new and should be
     /// logged.
     pub(crate) fn note(&self, peer: Peer, name: &str, end: impl FnOnce() -> SessionCloser) -> bool {
-        let mut sessions = self.locked();
+        let mut sessions = self.0.lock();
         if !sessions.contains_key(&peer.address) {
             // Drop ended sessions, so that the map is bounded by the number of open ones.
             sessions.retain(|_, session| !session.end.is_over());
@@ -40,12 +41,8 @@ impl MisaddressedSessions {
 
     /// Closes the recorded sessions, because a sender may resend sooner in a new one. Returns how many were closed.
     pub(crate) fn close_sessions(&self, why: &str) -> usize {
-        let sessions = std::mem::take(&mut *self.locked());
+        let sessions = std::mem::take(&mut *self.0.lock());
         let open = sessions.into_values().filter(|session| !session.end.is_over());
         open.map(|session| session.end.close(why.to_owned())).count()
-    }
-
-    fn locked(&self) -> MutexGuard<'_, HashMap<SocketAddr, TrackedSession>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,12 +2,13 @@
 
 mod records;
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use msmq::net::{Clock, Stop};
 use msmq::wire::Guid;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub(super) use self::records::DirectoryQueueIds;
@@ -51,7 +52,7 @@ impl QueueObject {
 
     /// Records a lookup result, and warns if the object has just become missing or inconsistent with the route.
     fn note(&self, route: &RouteEntry, answer: Answer<Queue>, directory: &dyn Directory) -> Answer<Queue> {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let found = answer.inspect_err(|unavailable| known.pending_reason = Some(unavailable.to_string()))?;
         known.pending_reason = None;
         known.queue.clone_from(&found);
@@ -83,13 +84,13 @@ impl QueueObject {
 
     /// Returns whether this is the first answer, or differs from the last.
     fn is_news(&self, answer: &Answer<Queue>) -> bool {
-        let known = self.known();
+        let known = self.known.lock();
         answer.as_ref().is_ok_and(|found| known.last.is_none() || known.queue != *found)
     }
 
     /// Describes what the object demands of a message, according to the last answer.
     pub(super) fn demands(&self) -> Option<String> {
-        let known = self.known();
+        let known = self.known.lock();
         let describe = |queue: &Arc<Queue>| {
             let access = queue.access.as_ref().map_or_default(ToString::to_string);
             format!("{access}; {:?}; {:?}", queue.authenticate, queue.privacy)
@@ -135,24 +136,20 @@ impl QueueObject {
 
     /// Marks the last answer as stale until the next lookup.
     fn refresh_lookup(&self) {
-        self.known().pending_reason = Some(LOOKUP_PENDING.to_owned());
+        self.known.lock().pending_reason = Some(LOOKUP_PENDING.to_owned());
     }
 
     /// Returns the reason if the queue's GUID in the directory is not known yet.
     pub(crate) fn pending_reason(&self) -> Option<String> {
-        self.known().pending_reason.clone()
+        self.known.lock().pending_reason.clone()
     }
 
     /// Returns the directory's GUID for the queue if it differs from the configured one. Uses the last answer only.
     pub(crate) fn other_guid(&self) -> Option<Guid> {
-        match self.known().last {
+        match self.known.lock().last {
             Some((RegistrationStatus::Differs(guid), _)) => Some(guid),
             _ => None,
         }
-    }
-
-    fn known(&self) -> MutexGuard<'_, LookupState> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -202,13 +199,13 @@ impl DirectoryRefresh {
         for object in routes.entries().iter().filter_map(|route| route.object.as_ref()) {
             object.refresh_lookup();
         }
-        *self.0.routes.lock().unwrap_or_else(PoisonError::into_inner) = routes.entries().to_vec();
-        *self.0.computers.lock().unwrap_or_else(PoisonError::into_inner) = routes.foreign().clone();
+        *self.0.routes.lock() = routes.entries().to_vec();
+        *self.0.computers.lock() = routes.foreign().clone();
         self.0.is_to_ask.notify_one();
     }
 
     fn routes(&self) -> Vec<Arc<RouteEntry>> {
-        self.0.routes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.routes.lock().clone()
     }
 }
 
@@ -328,7 +325,7 @@ impl DirectoryPoller {
             }
             *before = standing;
         }
-        let computers = self.source.0.computers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let computers = self.source.0.computers.lock().clone();
         let knows_computers = computers.learn_guids(self.directory.as_ref()).await;
         let routes = self.source.routes();
         for route in &routes {

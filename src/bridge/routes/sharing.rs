@@ -1,9 +1,8 @@
 //! What a route to MSMQ knows of the other bridges on its queue. Its task writes this, and the status reads it.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use msmq::Moment;
 use msmq::wire::MessageId;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -56,6 +55,6 @@ pub(crate) struct SharingState {
 
 impl SharingState {
     pub(crate) fn view(&self) -> MutexGuard<'_, SharingView> {
-        self.view.lock().unwrap_or_else(PoisonError::into_inner)
+        self.view.lock()
     }
 }

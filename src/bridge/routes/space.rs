@@ -1,10 +1,10 @@
 //! Whether the quotas leave a route room for its messages.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
 use msmq::Moment;
+use parking_lot::Mutex;
 
 use super::RouteEntry;
 use super::rejection::Rejection;
@@ -22,11 +22,11 @@ pub(crate) struct LastOverflow(Mutex<Option<(u64, Moment)>>);
 
 impl LastOverflow {
     pub(crate) fn note(&self, bytes: usize, now: Moment) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((bytes as u64, now));
+        *self.0.lock() = Some((bytes as u64, now));
     }
 
     fn bytes(&self, now: Moment) -> Option<u64> {
-        let last = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = *self.0.lock();
         last.filter(|(_, at)| now.saturating_since(*at) < RETRY_HORIZON).map(|(bytes, _)| bytes)
     }
 }

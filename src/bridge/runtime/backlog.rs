@@ -16,7 +16,7 @@ use crate::bridge::services::stored::read_packet;
 use crate::config::{Config, Problem, ReturnRoute, Severity};
 use crate::protected_packet::RequiredProtection;
 use crate::store::{RoutedMessage, Store};
-use crate::telemetry::text::{counted, shell_quoted};
+use crate::text::{counted, shell_quoted};
 
 /// How much of each outgoing queue is read. Messages from before a change are usually at its head.
 const HEAD_MESSAGES: usize = 128;

@@ -1,13 +1,14 @@
 //! Starts, stops and supervises the task of each route.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{Connector, QueueDeclaration};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join, join_all};
 use msmq::net::{Stop, StopSwitch};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -125,7 +126,7 @@ impl RouteSupervisor {
     /// gracefully. A new route starts once any predecessor with the same queue or name has ended.
     pub(crate) fn run(&self, next: ActiveRoutes) -> Result<(), Stopping> {
         let next = Arc::new(next);
-        let mut state = self.locked();
+        let mut state = self.0.state.lock();
         if state.is_closing {
             return Err(Stopping);
         }
@@ -303,7 +304,7 @@ impl RouteSupervisor {
     /// Stops consuming from brokers, and prevents new routes from starting.
     pub(crate) async fn stop_consumers(&self) {
         let ends = {
-            let mut state = self.locked();
+            let mut state = self.0.state.lock();
             state.is_closing = true;
             state.stop(|route| matches!(route, Route::In(_)))
         };
@@ -313,7 +314,7 @@ impl RouteSupervisor {
     /// Stops all routes, then all sending. Returns whether nothing is left in flight.
     pub(crate) async fn finish(&self, drain: &StopSwitch) -> bool {
         let ends = {
-            let mut state = self.locked();
+            let mut state = self.0.state.lock();
             state.is_closing = true;
             state.stop(|_| true)
         };
@@ -325,20 +326,16 @@ impl RouteSupervisor {
 
     /// Closes the connectors, once everything has ended.
     pub(crate) async fn close_connectors(&self) {
-        let mut tasks = std::mem::take(&mut self.locked().tasks);
+        let mut tasks = std::mem::take(&mut self.0.state.lock().tasks);
         while tasks.join_next().await.is_some() {}
         close_all(self.0.active_routes.now().connectors.values(), self.0.dependencies.shutdown_timeout).await;
     }
 
     /// Ends everything at once, as if the process were killed.
     pub(crate) fn abandon(&self) {
-        let mut state = self.locked();
+        let mut state = self.0.state.lock();
         state.is_closing = true;
         state.tasks.abort_all();
-    }
-
-    fn locked(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,10 +1,10 @@
 //! Caches parsed certificates. Every signed message carries one, and preparing its key costs more than using it.
 
 use std::num::NonZeroUsize;
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use lru::LruCache;
+use parking_lot::Mutex;
 
 use crate::security::{Certificate, CertificateError};
 
@@ -22,7 +22,7 @@ impl CertificateCache {
     }
 
     pub(super) fn parse(&self, der: &[u8]) -> Result<Certificate, CertificateError> {
-        let cache = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || self.0.lock();
         if let Some(known) = cache().get(der) {
             return Ok(known.clone());
         }

@@ -4,11 +4,12 @@
 //! that left. A message that leaves unreported therefore shows as a balance that does not add up.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use msmq::Moment;
 use msmq::net::Clock;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::discard::DiscardReason;
@@ -78,7 +79,7 @@ impl Balances {
 
     /// Records that a route sends through this outgoing queue.
     pub(crate) fn assign(&self, queue: QueueId, route: &str) {
-        self.books().senders.insert(queue, route.to_owned());
+        self.books.lock().senders.insert(queue, route.to_owned());
     }
 
     /// Transfers a message that has failed in an outgoing queue, which routes can share, to the account of its own route.
@@ -120,7 +121,7 @@ impl Balances {
 
     /// Takes a message that has left a shared queue out of its account. One that was kept before the start is in none.
     pub(crate) fn released(&self, account: Account, position: Position) {
-        let tallies = &mut self.books().tallies;
+        let tallies = &mut self.books.lock().tallies;
         // Its queue may have been created after it was kept.
         let has_kept = tallies.get(&account).is_some_and(|tally| tally.kept > 0);
         let tally = tallies.entry(if has_kept { account } else { Account::Route(String::new()) }).or_default();
@@ -131,7 +132,7 @@ impl Balances {
     }
 
     pub(super) fn discarded(&self, account: Account, route: &str, reason: DiscardReason) {
-        let mut books = self.books();
+        let mut books = self.books.lock();
         books.tallies.entry(account).or_default().discarded += 1;
         *books.discards.entry((route.to_owned(), reason)).or_default() += 1;
         if reason == DiscardReason::QuotaFull {
@@ -141,17 +142,17 @@ impl Balances {
 
     /// Returns how many messages were discarded for a full quota, and how long ago the last one was.
     pub(crate) fn overflow(&self) -> Option<(u64, Duration)> {
-        self.books().overflow.map(|(count, at)| (count, self.clock.now().saturating_since(at)))
+        self.books.lock().overflow.map(|(count, at)| (count, self.clock.now().saturating_since(at)))
     }
 
     /// Records that the quota has room again.
     pub(crate) fn end_overflow(&self) {
-        self.books().overflow = None;
+        self.books.lock().overflow = None;
     }
 
     /// Returns the number of discarded messages by route and reason.
     pub(crate) fn discards(&self) -> BTreeMap<(String, DiscardReason), u64> {
-        self.books().discards.clone()
+        self.books.lock().discards.clone()
     }
 
     /// Returns how many messages entered an outgoing queue or a route's queue. Pass it to [`Self::close`].
@@ -161,7 +162,7 @@ impl Balances {
 
     /// Transfers the account of a dropped outgoing queue to its route.
     pub(crate) fn close(&self, queue: QueueId, entered: u64) {
-        let mut books = self.books();
+        let mut books = self.books.lock();
         let closed = books.tallies.remove(&Account::Queue(queue)).unwrap_or_default();
         if let Some(route) = books.senders.remove(&queue) {
             let tally = books.tallies.entry(Account::Route(route)).or_default();
@@ -173,7 +174,7 @@ impl Balances {
     /// Returns the outgoing queues that each route has used.
     pub(crate) fn queues_by_sender(&self) -> HashMap<String, Vec<QueueId>> {
         let mut queues = HashMap::<_, Vec<_>>::new();
-        for (queue, route) in &self.books().senders {
+        for (queue, route) in &self.books.lock().senders {
             queues.entry(route.clone()).or_default().push(*queue);
         }
         queues
@@ -184,7 +185,7 @@ impl Balances {
         let mut balance = RouteBalance { route: route.to_owned(), ..RouteBalance::default() };
         let mut correction = 0;
         for account in queues.iter().copied().map(Account::Queue).chain([Account::Route(route.to_owned())]) {
-            let tally = self.books().tallies.get(&account).copied().unwrap_or_default();
+            let tally = self.books.lock().tallies.get(&account).copied().unwrap_or_default();
             correction += tally.correction;
             balance.delivered += tally.delivered;
             balance.kept += tally.kept;
@@ -207,10 +208,6 @@ impl Balances {
     }
 
     fn change(&self, account: Account, change: impl FnOnce(&mut Tally)) {
-        change(self.books().tallies.entry(account).or_default());
-    }
-
-    fn books(&self) -> MutexGuard<'_, Books> {
-        self.books.lock().unwrap_or_else(PoisonError::into_inner)
+        change(self.books.lock().tallies.entry(account).or_default());
     }
 }

@@ -1,9 +1,10 @@
 //! Notices a disk that does not finish a write. The store's writer has no timeout, because it can't cancel one.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use msmq::Moment;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::store::Store;
@@ -30,7 +31,7 @@ impl DiskWatch {
 
     /// To be called about once a second.
     pub(crate) fn sample(&self, now: Moment) {
-        let mut last = self.operation.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.operation.lock();
         *last =
             self.store.disk_operation().map(|current| last.filter(|last| last.0 == current).unwrap_or((current, now)));
         let is_hung = last.is_some_and(|(_, since)| now.saturating_since(since) >= HUNG_AFTER);

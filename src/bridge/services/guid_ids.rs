@@ -4,10 +4,10 @@
 //! the number. Every bridge computes the same one. To reverse it, a bridge must find the machine among those it knows.
 
 use std::num::NonZeroUsize;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
 use msmq::wire::{Guid, MessageId};
+use parking_lot::Mutex;
 
 use crate::store::{Store, StoreError};
 
@@ -75,7 +75,7 @@ impl GuidSenders {
 
     /// Remembers a machine, before its message is published.
     pub(crate) async fn remember(&self, machine: Guid) {
-        let displaced = self.known().push(key_of(machine), machine).map(|(_, machine)| machine);
+        let displaced = self.known.lock().push(key_of(machine), machine).map(|(_, machine)| machine);
         if displaced != Some(machine) {
             // The store reports its own failures. A full disk must not stop publishing, which makes room.
             drop(self.store.note_guid_sender(machine.to_wire(), displaced.map(Guid::to_wire)).await);
@@ -83,11 +83,7 @@ impl GuidSenders {
     }
 
     pub(crate) fn resolve(&self, id: GuidId) -> Option<MessageId> {
-        id.sent_by(*self.known().get(&id.machine)?)
-    }
-
-    fn known(&self) -> MutexGuard<'_, LruCache<Guid, Guid>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        id.sent_by(*self.known.lock().get(&id.machine)?)
     }
 }
 

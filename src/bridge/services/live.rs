@@ -1,6 +1,8 @@
 //! A shared value that a reload can replace atomically.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
 
 /// A shared value that is replaced atomically. A reader gets a consistent snapshot and may keep it. Cheap to clone; all
 /// clones see a replacement.
@@ -16,12 +18,12 @@ impl<T> Reloadable<T> {
     /// Returns a snapshot of the current value.
     pub(crate) fn now(&self) -> Arc<T> {
         // Poisoning is harmless, because each change is a single step.
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.read())
     }
 
     /// Replaces the value for all clones.
     pub(crate) fn replace(&self, next: impl Into<Arc<T>>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = next.into();
+        *self.0.write() = next.into();
     }
 }
 

@@ -1,5 +1,5 @@
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 
@@ -53,7 +53,7 @@ impl ReaderLock {
 /// The reader locks of the routes' queues. A lock outlives its route, so that the next forwarder knows what the last
 /// one left unconfirmed. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ReaderLocks(Arc<std::sync::Mutex<HashMap<QueueId, ReaderLock>>>);
+pub(crate) struct ReaderLocks(Arc<parking_lot::Mutex<HashMap<QueueId, ReaderLock>>>);
 
 impl ReaderLocks {
     pub(crate) fn of(&self, queue: QueueId) -> ReaderLock {
@@ -71,9 +71,9 @@ impl ReaderLocks {
         true
     }
 
-    fn locked(&self) -> std::sync::MutexGuard<'_, HashMap<QueueId, ReaderLock>> {
+    fn locked(&self) -> parking_lot::MutexGuard<'_, HashMap<QueueId, ReaderLock>> {
         // Poisoning is harmless: each update is a single step.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

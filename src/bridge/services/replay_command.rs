@@ -7,7 +7,7 @@ use msmq::wire::MessageId;
 
 use super::queue_names::{FAILED, short_name, system_queue};
 use crate::config::SYSTEM_FILE;
-use crate::telemetry::text::shell_quoted;
+use crate::text::shell_quoted;
 
 /// Formats `mqbridge queue replay` so that it can be pasted into a shell in any folder. Cheap to clone.
 #[derive(Clone, Debug, Default)]

@@ -1,9 +1,10 @@
 //! Tracks and logs the operating state of each route.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use connector_api::Fault;
+use parking_lot::Mutex;
 
 /// The operating state of a route.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,17 +59,17 @@ impl RouteStates {
     }
 
     pub(crate) fn with_fault(&self, route: &str) -> Entry {
-        self.locked().get(route).cloned().unwrap_or_default()
+        self.0.lock().get(route).cloned().unwrap_or_default()
     }
 
     /// Clears the state of a route that was removed or is restarting.
     pub(crate) fn forget(&self, route: &str) {
-        self.locked().remove(route);
+        self.0.lock().remove(route);
     }
 
     /// Records that a route fails, and logs it unless only `since` has changed.
     pub(crate) fn fail(&self, route: &str, fault: Fault, since: u64) {
-        let mut states = self.locked();
+        let mut states = self.0.lock();
         if states.get(route).is_some_and(|(_, known)| known.as_ref() == Some(&fault)) {
             return;
         }
@@ -79,7 +80,7 @@ impl RouteStates {
 
     /// Records any other state, and logs it if it has changed.
     pub(crate) fn set(&self, route: &str, state: RouteState) {
-        let mut states = self.locked();
+        let mut states = self.0.lock();
         if states.get(route).is_some_and(|(before, _)| *before == state) {
             return;
         }
@@ -94,9 +95,5 @@ impl RouteStates {
             RouteState::Failing { .. } => {}
         }
         states.insert(route.to_owned(), (state, None));
-    }
-
-    fn locked(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

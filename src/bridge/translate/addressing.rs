@@ -13,6 +13,7 @@ use crate::config::names::queue_name::{check_destination, is_same_name};
 use crate::config::names::reply_to::{find_target, queue_name};
 use crate::config::names::wcf_address;
 use crate::config::{Destination, Protection, ReturnRoute, check_sendable};
+use crate::text::abridged;
 
 const RESPONSE_QUEUE: &str = "msmq-response-queue";
 const ADMIN_QUEUE: &str = "msmq-admin-queue";
@@ -38,7 +39,7 @@ pub(super) fn destination(incoming: &IncomingMessage, route: &ReturnRoute) -> Re
                 return Ok(name);
             }
             // The error quotes the publisher's text, which may be of any length.
-            Err(error) => why = format!("; {}", shortened(&error.to_string())),
+            Err(error) => why = format!("; {}", abridged(&error.to_string(), 200)),
         }
     }
     Err(Unsendable::NoDestination(why))
@@ -76,14 +77,6 @@ pub(super) fn admin_queue(incoming: &IncomingMessage, route: &ReturnRoute) -> Op
 
 fn passes_admin_queue(route: &ReturnRoute) -> bool {
     route.protection == Protection::Transparent && !route.to.acknowledgments.any()
-}
-
-fn shortened(text: &str) -> String {
-    const LONGEST: usize = 200;
-    if text.chars().count() <= LONGEST {
-        return text.to_owned();
-    }
-    text.chars().take(LONGEST).chain(['…']).collect()
 }
 
 /// Returns the response queue: from the header, else from reply-to as a format name or as an address that a local queue

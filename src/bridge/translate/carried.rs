@@ -3,6 +3,8 @@
 use connector_api::{Headers, IncomingMessage, Value};
 use serde_json::{Map, Number, Value as Json, json};
 
+use crate::text::Hex;
+
 /// Builds the extension: a UTF-8 JSON object with the properties that are set and, under `headers`, the headers that
 /// have no MSMQ field. Returns `None` if there is nothing to carry.
 pub(super) fn extension(incoming: &IncomingMessage, has_place: impl Fn(&str) -> bool) -> Option<Vec<u8>> {
@@ -40,7 +42,7 @@ pub(super) fn render(value: &Value) -> Json {
         Value::Bool(value) => json!(value),
         Value::Int(value) => json!(value),
         Value::Text(value) => json!(value),
-        Value::Bytes(bytes) => json!({ "hex": hex(bytes) }),
+        Value::Bytes(bytes) => json!({ "hex": Hex(bytes).to_string() }),
         Value::Table(headers) => Json::Object(table(headers)),
         Value::Null => Json::Null,
         Value::Float(value) => {
@@ -54,13 +56,4 @@ pub(super) fn render(value: &Value) -> Json {
 
 fn table(headers: &Headers) -> Map<String, Json> {
     headers.iter().map(|(name, value)| (name.to_owned(), render(value))).collect()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write;
-    bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut text, byte| {
-        // Writing to a string does not fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }

@@ -16,7 +16,7 @@ use crate::commands::pulling_route::probe_of;
 use crate::config::Config;
 use crate::config::main_file::machines::PullSource;
 use crate::config::names::queue_name::is_journal;
-use crate::config::reading::problem::Escaped;
+use crate::text::Escaped;
 
 /// Each takes a file descriptor.
 const MACHINES_AT_ONCE: usize = 128;

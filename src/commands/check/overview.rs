@@ -7,7 +7,7 @@ use crate::commands::context::Exit;
 use crate::commands::layout::Table;
 use crate::config::describing::promise::Promise;
 use crate::config::{Config, Protection, SecurityMode};
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 /// The promise of each route, by its name.
 pub(super) type Promises = BTreeMap<String, Promise>;

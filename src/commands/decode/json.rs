@@ -1,7 +1,5 @@
 //! Converts packets to JSON, with the field names of the published test vectors.
 
-use std::fmt::Write as _;
-
 use msmq::wire::{
     AckRequest, AddressList, BaseHeader, ConnectionParameters, DebugHeader, EstablishConnection, FinalAckBody, Frame,
     Guid, InternalHeader, ListElement, ListName, Malformed, MessageId, MessageProperties, MultiQueueHeader,
@@ -12,6 +10,7 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::names;
+use crate::text::Hex;
 
 /// Byte strings up to this size are shown in full.
 const MAX_SHOWN_BYTES: usize = 4096;
@@ -482,11 +481,7 @@ fn wide_with_nul(text: &WideText) -> Vec<u8> {
 }
 
 fn hex(bytes: &[u8]) -> Value {
-    let mut text = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text.into()
+    Hex(bytes).to_string().into()
 }
 
 fn hex16(number: u16) -> String {

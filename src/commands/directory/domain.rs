@@ -13,7 +13,6 @@ use super::view::{DirectoryQueueView, DirectoryView, MachineView, render};
 use crate::commands::configuration::show;
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::{CommandOutput, write_escaped};
-use crate::config::reading::problem::{Escaped, Quoted};
 use crate::config::{Authenticate, Config, LdapConfig, Privacy, Problem, Problems, Route, Senders, Severity};
 use crate::daemon::configuration::references::{of_foreign_computer, route_warning};
 use crate::directory::ldap::{Account, DirectoryCounts, LdapDirectory};
@@ -22,7 +21,7 @@ use crate::directory::{
 };
 use crate::identity::Identity;
 use crate::security::{AccessList, Trustee};
-use crate::telemetry::text::counted;
+use crate::text::{Escaped, Quoted, counted};
 
 const NO_SIGNERS: &str = "a route demands signatures, but the bridge finds no user with a certificate. If one is \
                           registered, the account in bind_dn needs the right \"Read personal information\" on that user";

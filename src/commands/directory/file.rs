@@ -18,7 +18,7 @@ use crate::directory::file::{self, BridgeUser, EditError, NewCertificate, NewMac
 use crate::directory::registration::{first_certificate, render as render_ldif};
 use crate::identity::IDENTITY_FILE;
 use crate::security::Provider;
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 /// Subcommands of `directory` that work on a directory file.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]

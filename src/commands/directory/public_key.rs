@@ -9,10 +9,10 @@ use crate::commands::context::{CommandContext, Exit};
 use crate::commands::output::{CommandOutput, conclude};
 use crate::commands::route::directory_of;
 use crate::config::Secret;
-use crate::config::reading::problem::Quoted;
 use crate::daemon::configuration::read_for;
 use crate::directory::{Directory, NoKey, Unavailable, remedy_for_unknown_machine};
 use crate::security::{Cipher, KeyError};
+use crate::text::Quoted;
 
 /// Arguments of `directory public-key`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]

@@ -17,7 +17,7 @@ use crate::daemon::state::{LOST_FILE, give_store_to_bridge, note_replaced};
 use crate::daemon::{STORE_FILE, require_finished_restore, store_options};
 use crate::identity::{CreatedParts, Identity, KeyLock, configured_keys, repair_modes};
 use crate::store::Store;
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 /// Arguments of `init`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]

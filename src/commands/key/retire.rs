@@ -13,10 +13,10 @@ use crate::commands::context::{CommandContext, Exit};
 use crate::commands::output::{CommandOutput, conclude};
 use crate::commands::store::StoreCommandError;
 use crate::commands::store::reading::read_store;
-use crate::config::reading::problem::Escaped;
 use crate::config::{Config, StatePaths};
 use crate::daemon::STORE_FILE;
 use crate::identity::{FormerKeySelector, Identity, IdentityError, LastCopy, RotationError};
+use crate::text::Escaped;
 
 #[derive(Debug, thiserror::Error)]
 enum RetireError {

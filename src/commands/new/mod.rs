@@ -21,8 +21,8 @@ use super::config_file::{FILE_NAME, is_same_file};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
 use crate::config::reading::connection_string::{self, is_connection_string};
-use crate::config::reading::problem::Escaped;
 use crate::config::reading::public_file;
+use crate::text::{Escaped, shell_quoted};
 
 const MSMQ_PORT: u16 = 1801;
 
@@ -211,14 +211,7 @@ fn preamble(folder: &Path) -> String {
         return String::new();
     }
     let dot = if folder.to_string_lossy().starts_with('-') { "./" } else { "" };
-    format!("In each terminal:\n  cd {dot}{}\n", shell_word(&folder.to_string_lossy()))
-}
-
-fn shell_word(text: &str) -> String {
-    if text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter)) {
-        return text.to_owned();
-    }
-    format!("'{}'", Escaped(&text.replace('\'', r"'\''")))
+    format!("In each terminal:\n  cd {dot}{}\n", Escaped(&shell_quoted(&folder.to_string_lossy())).to_string())
 }
 
 /// Points each `mqbridge send` at the address of `--listen`.

@@ -13,7 +13,7 @@ use crate::admin::request::Request;
 use crate::admin::socket::INTERRUPT;
 use crate::bridge::QueueStatus;
 use crate::commands::progress::Progress;
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 /// How long an interrupted command waits for the exact count. A step with `--rate 1` takes a second.
 const LAST_STEP: Duration = Duration::from_secs(5);

@@ -14,7 +14,7 @@ use crate::bridge::OperationCounts;
 use crate::commands::context::CommandContext;
 use crate::commands::output::{CommandOutput, escaped_line};
 use crate::commands::progress::Progress;
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 pub(super) async fn run(job: &QueueJob, file: &Path, socket: &Path, context: &mut CommandContext<'_>) -> Done {
     let queue = &job.order.queue;

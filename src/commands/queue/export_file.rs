@@ -19,6 +19,7 @@ use sha2::{Digest, Sha256};
 use super::import_error::ImportFileError;
 use crate::admin::queues::record;
 use crate::admin::socket::MAX_LINE;
+use crate::text::Hex;
 
 const FORMAT: &str = "mqbridge queue export";
 pub(super) const VERSION: u32 = 1;
@@ -104,8 +105,11 @@ impl ExportWriter {
 
     /// Writes the trailer, syncs the file and gives it its final name. Returns the message and byte counts.
     pub(super) fn finish(mut self) -> io::Result<(u64, u64)> {
-        let tail =
-            ExportTrailer { messages: self.messages, bytes: self.bytes, sha256: hex(&self.hash.clone().finalize()) };
+        let tail = ExportTrailer {
+            messages: self.messages,
+            bytes: self.bytes,
+            sha256: Hex(&self.hash.clone().finalize()).to_string(),
+        };
         writeln!(self.file, "{}", serde_json::to_string(&tail)?)?;
         self.file.flush()?;
         self.file.get_ref().sync_all()?;
@@ -166,7 +170,7 @@ pub(super) fn check(path: &Path) -> Result<VerifiedExport, ImportFileError> {
         messages += 1;
         bytes += record.frame.len() as u64;
     };
-    if tail.sha256 != hex(&hash.finalize()) || (tail.messages, tail.bytes) != (messages, bytes) {
+    if tail.sha256 != Hex(&hash.finalize()).to_string() || (tail.messages, tail.bytes) != (messages, bytes) {
         return Err(ImportFileError::Checksum);
     }
     if next(&mut file, &mut line)? {
@@ -217,15 +221,6 @@ fn next(file: &mut (impl BufRead + Seek), line: &mut Vec<u8>) -> Result<bool, Im
             return Ok(length > 0);
         }
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write;
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        // Writing to a string does not fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::bridge::{ImportCounts, OperationCounts};
 use crate::commands::context::CommandContext;
 use crate::commands::output::{CommandOutput, escaped_line};
 use crate::commands::progress::Progress;
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 /// A validated input file for `queue import`.
 struct ImportFile {

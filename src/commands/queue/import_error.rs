@@ -30,8 +30,10 @@ pub(super) enum ImportFileError {
     LineTooLong,
     #[error("was truncated while it was being read")]
     Shrunk,
-    #[error("is UTF-16 text; save JSON as UTF-8, and packets byte for byte")]
+    #[error("is UTF-16 text; save an export as UTF-8, and packets byte for byte")]
     Utf16,
+    #[error(transparent)]
+    NotText(#[from] crate::text::NotText),
     #[error("is larger than {MAX_MIB} MiB; save fewer messages in each file")]
     TooLarge,
     #[error("is not a list of messages from RabbitMQ: {0}")]

@@ -27,7 +27,7 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::output::{CommandOutput, write_escaped};
 use crate::admin::queues::order::{QueueAction, QueueOrder};
 use crate::bridge::{OperationCounts, PeekDetail};
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 /// Runs `mqbridge queue`.
 pub(super) async fn run(QueueArgs { command }: QueueArgs, context: &mut CommandContext<'_>) -> Exit {

@@ -12,12 +12,12 @@ use serde::Deserialize;
 
 use super::import_error::ImportFileError;
 use crate::bridge::{PulledPacket, Record};
+use crate::text;
 
 /// Maximum file size, because the whole file is read into memory.
 pub(super) const MAX_MIB: u64 = 256;
 /// Number of leading bytes used to detect the format.
 const BEGINNING: u64 = 256;
-const BOM: &[u8] = "\u{feff}".as_bytes();
 
 /// A message of `POST /api/queues/VHOST/NAME/get`.
 #[derive(Deserialize)]
@@ -42,10 +42,8 @@ pub(super) fn read(path: &Path, now: u64) -> Result<Option<Vec<Record>>, ImportF
         // `BaseHeader.VersionNumber` and `Signature`.
         [0x10, _, _, _, b'L', b'I', b'O', b'R', ..] => concatenated,
         _ if PulledPacket::is_frame(&bytes) => concatenated,
-        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => {
-            return Err(ImportFileError::Utf16);
-        }
         _ if is_list(&bytes) => |bytes| listed(&bytes),
+        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => return Err(ImportFileError::Utf16),
         _ => return Ok(None),
     };
     file.take(MAX_MIB << 20).read_to_end(&mut bytes)?;
@@ -67,12 +65,10 @@ pub(super) fn read(path: &Path, now: u64) -> Result<Option<Vec<Record>>, ImportF
     parse(bytes)?.into_iter().enumerate().map(record).collect::<Result<_, ImportFileError>>().map(Some)
 }
 
-fn without_bom(text: &[u8]) -> &[u8] {
-    text.strip_prefix(BOM).unwrap_or(text)
-}
-
 fn is_list(beginning: &[u8]) -> bool {
-    let mut signs = without_bom(beginning).iter().filter(|byte| !byte.is_ascii_whitespace());
+    // It may end within a character.
+    let (text, ..) = encoding_rs::UTF_8.decode(beginning);
+    let mut signs = text.bytes().filter(|byte| !byte.is_ascii_whitespace());
     matches!((signs.next(), signs.next()), (Some(b'['), Some(b'{' | b']')))
 }
 
@@ -97,9 +93,9 @@ fn concatenated(bytes: Vec<u8>) -> Result<Vec<Bytes>, ImportFileError> {
     Ok(frames)
 }
 
-fn listed(text: &[u8]) -> Result<Vec<Bytes>, ImportFileError> {
+fn listed(bytes: &[u8]) -> Result<Vec<Bytes>, ImportFileError> {
     let list: Vec<ManagementApiMessage> =
-        serde_json::from_slice(without_bom(text)).map_err(ImportFileError::NotAList)?;
+        serde_json::from_str(&text::decode(bytes)?).map_err(ImportFileError::NotAList)?;
     let frame = |(index, ManagementApiMessage { payload, payload_encoding })| {
         let packet = match payload_encoding {
             PayloadEncoding::Base64 => {

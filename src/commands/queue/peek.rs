@@ -12,7 +12,7 @@ use crate::admin::queues::PeekedMessage;
 use crate::commands::context::{CommandContext, Exit};
 use crate::commands::files::write_new_private;
 use crate::commands::output::write_escaped;
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 pub(super) async fn run(job: &QueueJob, file: Option<&Path>, socket: &Path, context: &mut CommandContext<'_>) -> Done {
     let mut conversation = client::begin(socket, &job.order).await?;

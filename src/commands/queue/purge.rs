@@ -14,8 +14,7 @@ use crate::admin::request::Request;
 use crate::bridge::OperationCounts;
 use crate::commands::context::CommandContext;
 use crate::commands::output::{CommandOutput, escaped_line};
-use crate::config::reading::problem::Escaped;
-use crate::telemetry::text::counted;
+use crate::text::{Escaped, counted};
 
 pub(super) async fn run(job: &QueueJob, is_confirmed: bool, socket: &Path, context: &mut CommandContext<'_>) -> Done {
     let QueueOrder { queue, dry_run, .. } = &job.order;

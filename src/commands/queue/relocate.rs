@@ -13,8 +13,7 @@ use crate::admin::queues::order::QueueOrder;
 use crate::bridge::{OperationCounts, ReplayCounts};
 use crate::commands::context::{CommandContext, Exit};
 use crate::commands::output::{CommandOutput, escaped_line};
-use crate::config::reading::problem::Escaped;
-use crate::telemetry::text::counted;
+use crate::text::{Escaped, counted};
 
 pub(super) async fn shift(job: &QueueJob, to: &str, socket: &Path, context: &mut CommandContext<'_>) -> Done {
     let QueueOrder { queue: from, dry_run, .. } = &job.order;

@@ -10,8 +10,8 @@ use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::files::write_new_private;
 use crate::commands::output::CommandOutput;
 use crate::commands::pulling_route::{RemoteTarget, probe_of};
-use crate::config::reading::problem::Escaped;
 use crate::config::{Config, Secret};
+use crate::text::Escaped;
 
 pub(super) async fn run(args: &PeekArgs, context: &mut CommandContext<'_>) -> Exit {
     let path = &args.config.config;

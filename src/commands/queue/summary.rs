@@ -12,7 +12,7 @@ use super::{Done, report};
 use crate::bridge::{FailureGroup, OperationCounts, config_option};
 use crate::commands::context::CommandContext;
 use crate::commands::output::{CommandOutput, write_escaped};
-use crate::telemetry::text::{counted, shell_quoted, span};
+use crate::text::{counted, shell_quoted, span};
 
 const NO_ROUTE: &str = "(no route)";
 const UNKNOWN_ROUTE: &str = "(unknown)";

@@ -5,8 +5,7 @@ use std::fmt::Write;
 use crate::admin::queues::PeekedMessage;
 use crate::bridge::{BodyForm, QueueStatus, ReadableBody};
 use crate::commands::output::write_escaped;
-use crate::config::reading::problem::Escaped;
-use crate::telemetry::text::span;
+use crate::text::{Escaped, span};
 
 /// Formats the table of `queue list`.
 pub(super) fn list(queues: &[QueueStatus]) -> String {

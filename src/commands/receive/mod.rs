@@ -19,7 +19,7 @@ use super::decode::inspection::DecodeOptions;
 use super::files;
 use super::output::json_line;
 use crate::security::Keyring;
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 /// Arguments of `receive`.
 #[derive(Args, Debug)]

@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use crate::commands::decode::inspection::{AMBIGUOUS, DecodeOptions, check_signature};
 use crate::commands::printed_body::PrintedBody;
-use crate::config::reading::problem::Escaped;
 use crate::security::Cipher;
+use crate::text::Escaped;
 
 /// A received message prepared for output. The field names are those of `--json`.
 #[derive(Serialize)]

@@ -20,10 +20,9 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
 use super::{files, format_name};
 use crate::bridge::Credentials;
-use crate::config::reading::problem::Escaped;
 use crate::config::{ParseQuantityError, parse_time};
 use crate::security::{Cipher, PublicKey};
-use crate::telemetry::text::shell_quoted;
+use crate::text::{Escaped, shell_quoted};
 
 /// Values of `send --body-as`, named as in `to.body`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

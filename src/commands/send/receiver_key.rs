@@ -8,8 +8,8 @@ use mqbridge_tls::{TlsError, key_file};
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-use crate::commands::files;
 use crate::security::{Cipher, KeyError, PrivateKey, Provider, PublicKey};
+use crate::text;
 
 /// Maximum file size, far more than `mqbridge id` prints.
 const MAX_BYTES: u64 = 1 << 20;
@@ -69,7 +69,7 @@ pub(super) fn read(path: &Path, cipher: Cipher) -> Result<PublicKey, KeyFileErro
         Err(error @ TlsError::Format { .. }) => return Err(KeyFileError::Format(error)),
         Err(_) => {}
     }
-    let text = Zeroizing::new(files::text(&bytes).ok_or(KeyFileError::Unknown)?);
+    let text = text::decode(&bytes).map_err(|_| KeyFileError::Unknown)?;
     let listed = match text.trim() {
         "" => return Err(KeyFileError::Empty),
         json if json.starts_with('{') => serde_json::from_str::<PublicKeyList>(json)?.public_keys,

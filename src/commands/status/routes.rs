@@ -6,7 +6,7 @@ use std::fmt;
 use super::{figure, oldest};
 use crate::bridge::{RouteBalance, Status};
 use crate::commands::layout::{Table, wrapped};
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 pub(super) struct Routes<'a>(pub(super) &'a Status);
 

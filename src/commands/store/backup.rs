@@ -19,7 +19,7 @@ use crate::daemon::{DIRECTORY_SEEN, STORE_FILE};
 use crate::directory;
 use crate::identity::{self, IDENTITY_FILE, KeyLock};
 use crate::store::watermark;
-use crate::telemetry::text::counted;
+use crate::text::counted;
 use crate::version::VERSION;
 
 pub(super) async fn run(path: &Path, args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {

@@ -10,11 +10,10 @@ use super::{StoreCommandError, StoreCommandResult, locate};
 use crate::commands::configuration::JsonArgs;
 use crate::commands::context::{CommandContext, Exit};
 use crate::commands::output::CommandOutput;
-use crate::config::reading::problem::Escaped;
 use crate::daemon::STORE_FILE;
 use crate::store::StoreError;
 use crate::store::recovery::{QueueReport, Report, StoreFile};
-use crate::telemetry::text::counted;
+use crate::text::{Escaped, counted};
 
 pub(super) async fn verify(args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {
     let state = locate(&args.config.config, context)?;

@@ -1,8 +1,8 @@
 //! What the rest of the configuration needs to know about a kind of broker.
 
 use super::{ConnectorConfig, KINDS};
-use crate::config::reading::problem::Quoted;
 use crate::config::reading::raw::Section;
+use crate::text::Quoted;
 
 /// Reads a connector's section. It gets the bridge's name, and notes the line of the first secret in the file.
 type ReadSection = fn(&Section<'_>, &str, &mut Option<u32>) -> ConnectorConfig;

@@ -7,7 +7,6 @@ use msmq::wire::{DirectName, FormatName, Protocol};
 use crate::config::connector::uri_source::UriSource;
 use crate::config::main_file::directory::DirectoryConfig;
 use crate::config::main_file::process::{HttpConfig, KeysConfig};
-use crate::config::reading::problem::Escaped;
 use crate::config::reading::values::{Size, Time};
 use crate::config::routes::amqp_target::ExtensionPolicy;
 use crate::config::routes::framework::Unpack;
@@ -19,6 +18,7 @@ use crate::config::routes::senders::Senders;
 use crate::config::routes::strength::Signature;
 use crate::config::routes::topology;
 use crate::config::validated::Config;
+use crate::text::Escaped;
 
 impl Config {
     /// Returns a readable summary, with canonical names and defaults, and without secrets. It ends with notes on default

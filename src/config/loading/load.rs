@@ -15,7 +15,7 @@ use crate::config::main_file::foreign::ForeignComputers;
 use crate::config::main_file::machines::section::Machines;
 use crate::config::main_file::process::{LogLevel, ProcessSections};
 use crate::config::main_file::{addresses, foreign, process};
-use crate::config::reading::problem::{Problems, Quoted, Severity};
+use crate::config::reading::problem::{Problems, Severity};
 use crate::config::reading::raw::{Context, Document};
 use crate::config::reading::route_files::{RouteFiles, meant_as};
 use crate::config::reading::secrets::Secret;
@@ -25,6 +25,7 @@ use crate::config::routes::return_route::ReturnRoute;
 use crate::config::routes::route::Route;
 use crate::config::routes::{conflicts, draft, ledger, pull, topology};
 use crate::config::validated::{Config, route_file};
+use crate::text::Quoted;
 
 /// The main file of an installed bridge.
 pub(crate) const SYSTEM_FILE: &str = "/etc/mqbridge/mqbridge.toml";

@@ -8,7 +8,7 @@ use msmq::wire::FormatName;
 use crate::config::describing::brokers::Brokers;
 use crate::config::main_file::process::StoreConfig;
 use crate::config::names::queue_name;
-use crate::config::reading::problem::{Problem, Quoted, Severity};
+use crate::config::reading::problem::{Problem, Severity};
 use crate::config::reading::raw::Context;
 use crate::config::reading::{files, values};
 use crate::config::routes::admissibility;
@@ -16,6 +16,7 @@ use crate::config::routes::replies::ResponseQueue;
 use crate::config::routes::return_route::ReturnRoute;
 use crate::config::routes::route::Route;
 use crate::config::validated::{Config, route_file};
+use crate::text::Quoted;
 
 /// Warns if dead letters and journals can fill the store and leave no space for incoming messages.
 pub(super) fn warn_of_store_quota(store: StoreConfig, routes: &[Route], path: &Path, context: &Context<'_>) {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::process::QueueManagerConfig;
 use crate::config::names::machine_address::{MachineAddress, is_host_name};
-use crate::config::reading::problem::Quoted;
 use crate::config::reading::raw::Section;
+use crate::text::Quoted;
 
 /// Addresses that take precedence over the directory and DNS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use zeroize::Zeroizing;
 
 use crate::config::reading::files;
 use crate::config::reading::files::FileUse;
-use crate::config::reading::problem::Quoted;
 use crate::config::reading::raw::{Located, Section};
+use crate::text::Quoted;
 
 /// `[directory]`: where users, machines and queues are looked up.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use msmq::wire::{FormatName, Guid};
 use super::process::QueueManagerConfig;
 use crate::config::names::queue_name::is_with_domain;
 use crate::config::reading::files::FileUse;
-use crate::config::reading::problem::Quoted;
 use crate::config::reading::raw::Section;
+use crate::text::Quoted;
 
 /// Maximum length of a computer account's name.
 const MAX_NAME: usize = 15;

@@ -13,9 +13,9 @@ use super::directory;
 use super::directory::DirectoryConfig;
 use crate::config::names::queue_name::MachineNames;
 use crate::config::reading::files::FileUse;
-use crate::config::reading::problem::Quoted;
 use crate::config::reading::raw::{Located, Section};
 use crate::security::{KeyCache, Keyring, Provider, PublicKey};
+use crate::text::Quoted;
 
 /// `[queue_manager]`: the bridge's identity and settings as an MSMQ queue manager.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::routing_key::{BadRoutingKey, RoutingKeyTemplate};
-use crate::config::reading::problem::Quoted;
+use crate::text::Quoted;
 
 const QUEUES: &str = "/queues/";
 const EXCHANGES: &str = "/exchanges/";

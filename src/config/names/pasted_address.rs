@@ -6,8 +6,8 @@
 use msmq::wire::FormatName;
 
 use super::name_doubts::{EXCHANGE_PREFIXES, QUEUE_PREFIXES, has_placeholder, has_wildcard, name_after};
-use crate::config::reading::problem::Quoted;
 use crate::config::reading::raw::{Located, Section};
+use crate::text::Quoted;
 
 /// What a key names in the broker.
 #[derive(Clone, Copy, PartialEq, Eq)]

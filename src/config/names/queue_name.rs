@@ -8,8 +8,9 @@ use msmq::wire::{FormatName, Protocol, QueuePath, QueueSuffix, SystemQueue};
 use super::machine_address::MachineAddress;
 use super::queue_name_error::{Misspelling, QueueNameError};
 use super::{name_doubts, wcf_address};
-use crate::config::reading::problem::{Escaped, Quoted, breaks_lines, with_backslash};
+use crate::config::reading::problem::with_backslash;
 use crate::config::reading::raw::{Located, Section};
+use crate::text::{Escaped, Quoted, breaks_lines};
 
 /// `name` and `accept_as` of a queue manager.
 #[derive(Clone, Copy)]

@@ -2,7 +2,7 @@
 
 use msmq::wire::FormatNameError;
 
-use crate::config::reading::problem::{Escaped, Quoted};
+use crate::text::{Escaped, Quoted};
 
 /// Why a text does not name a local queue that can be sent to.
 #[derive(Debug, thiserror::Error)]

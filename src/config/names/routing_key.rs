@@ -1,7 +1,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::config::reading::problem::{Quoted, nearest, suggestion};
+use crate::config::reading::problem::{nearest, suggestion};
+use crate::text::Quoted;
 
 /// The name of the placeholder that [`Placeholder`] has no variant for.
 pub(crate) const BODY_CLASS: &str = "body_class";

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::access::InsecureFile;
 use crate::security::{KeyFileError, Keyring};
+use crate::text::NotText;
 
 /// Why a file could not be read. The messages are worded to follow the file's name; see [`PathError`].
 #[derive(Debug, thiserror::Error)]
@@ -23,10 +24,8 @@ pub(crate) enum FileError {
     TooLarge { limit: u64 },
     #[error("grew while it was read; try again")]
     Grew,
-    #[error("is in UTF-16, which Notepad and PowerShell call Unicode; save it as UTF-8")]
-    Utf16,
-    #[error("is not UTF-8 text: line {line} has a character in another encoding; save it as UTF-8")]
-    NotUtf8 { line: usize },
+    #[error(transparent)]
+    NotText(#[from] NotText),
 }
 
 /// A file's path with an error that is worded to follow it.

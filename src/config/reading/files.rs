@@ -12,6 +12,7 @@ use zeroize::Zeroizing;
 
 use super::access::FileAccess;
 use super::file_error::{FileError, PathError};
+use crate::text;
 
 /// Maximum size of a configuration file, a key or a certificate.
 pub(crate) const MAX_FILE_SIZE: u64 = 1 << 20;
@@ -60,19 +61,14 @@ pub(in crate::config) fn fingerprint(path: &Path) -> Option<Fingerprint> {
     Some(Sha256::digest(&*bytes).into())
 }
 
-/// Reads a UTF-8 text file of limited size.
+/// Reads a text file of limited size.
 pub(crate) fn read(path: &Path) -> Result<String, FileError> {
     read_at_most(path, MAX_FILE_SIZE)
 }
 
 /// Like [`read`], for a file that may have `most` bytes.
 pub(crate) fn read_at_most(path: &Path, most: u64) -> Result<String, FileError> {
-    match String::from_utf8(read_bytes(path, most)?) {
-        // ASCII text in UTF-16 is valid UTF-8, but contains NUL bytes.
-        Ok(text) if !text.contains('\0') => Ok(text),
-        Ok(text) => Err(why_no_text(text.as_bytes())),
-        Err(error) => Err(why_no_text(error.as_bytes())),
-    }
+    Ok(mem::take(&mut *text::decode(&OpenedFile::file(path)?.bytes(most)?)?))
 }
 
 /// Reads a file of at most `most` bytes.
@@ -96,44 +92,10 @@ pub(crate) fn read_stream(input: impl Read, most: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads a secret text file, leaving no other copy in memory. It may have a byte order mark, and then also be in UTF-16,
-/// as Notepad and PowerShell write it.
+/// Reads a secret text file, leaving no other copy in memory.
 pub(crate) fn read_secret(path: &Path) -> Result<Zeroizing<String>, PathError<FileError>> {
-    let read = || {
-        let mut bytes = OpenedFile::secret(path, None)?.bytes(MAX_FILE_SIZE)?;
-        match bytes.as_slice() {
-            [0xFF, 0xFE, units @ ..] => return from_utf16(units, u16::from_le_bytes),
-            [0xFE, 0xFF, units @ ..] => return from_utf16(units, u16::from_be_bytes),
-            [0xEF, 0xBB, 0xBF, ..] => drop(bytes.drain(..3)),
-            text if text.contains(&0) => return Err(FileError::Utf16),
-            _ => {}
-        }
-        match String::from_utf8(mem::take(&mut *bytes)) {
-            Ok(text) => Ok(Zeroizing::new(text)),
-            Err(error) => Err(why_no_text(&Zeroizing::new(error.into_bytes()))),
-        }
-    };
+    let read = || Ok(text::decode(&OpenedFile::secret(path, None)?.bytes(MAX_FILE_SIZE)?)?);
     read().map_err(|error| PathError::new(path, error))
-}
-
-fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Zeroizing<String>, FileError> {
-    let (units, []) = bytes.as_chunks() else { return Err(FileError::Utf16) };
-    // Large enough never to be reallocated, which would leave a copy.
-    let mut text = Zeroizing::new(String::with_capacity(units.len() * 3));
-    for letter in char::decode_utf16(units.iter().copied().map(unit)) {
-        text.push(letter.map_err(|_| FileError::Utf16)?);
-    }
-    Ok(text)
-}
-
-/// Describes the encoding of a file that is not UTF-8.
-fn why_no_text(bytes: &[u8]) -> FileError {
-    if bytes.starts_with(&[0xFF, 0xFE]) || bytes.starts_with(&[0xFE, 0xFF]) || bytes.contains(&0) {
-        return FileError::Utf16;
-    }
-    let valid = str::from_utf8(bytes).err().map_or(0, |error| error.valid_up_to());
-    let line = 1 + bytes.iter().take(valid).filter(|byte| **byte == b'\n').count();
-    FileError::NotUtf8 { line }
 }
 
 /// An open file with its metadata, so that replacing the path after the checks has no effect. All referenced files are

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::problem::{Problem, Quoted, Severity, nearest};
+use super::problem::{Problem, Severity, nearest};
+use crate::text::Quoted;
 
 /// A file may have hundreds of tables of one kind.
 const TABLES_SHOWN: usize = 3;

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::text::{Escaped, Quoted};
+
 /// More lines would push the first ones, which often cause the others, off the screen.
 pub(crate) const PROBLEMS_SHOWN: usize = 50;
 
@@ -133,43 +135,6 @@ impl fmt::Display for Problems {
 }
 
 impl Error for Problems {}
-
-/// Displays text in quotes, escaped for a terminal and truncated to a readable length.
-pub(crate) struct Quoted<'a>(pub(crate) &'a str);
-
-impl fmt::Display for Quoted<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const READABLE: usize = 120;
-        match self.0.char_indices().nth(READABLE) {
-            Some((cut, _)) => write!(f, "\"{}…\"", Escaped(&self.0[..cut])),
-            None => write!(f, "\"{}\"", Escaped(self.0)),
-        }
-    }
-}
-
-/// Displays text with the characters that could [break lines](breaks_lines) escaped. Backslashes stay single, because
-/// queue names are full of them.
-pub(crate) struct Escaped<'a>(pub(crate) &'a str);
-
-impl fmt::Display for Escaped<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for character in self.0.chars() {
-            if breaks_lines(character) {
-                write!(f, "{}", character.escape_default())?;
-            } else {
-                write!(f, "{character}")?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Returns whether a character could end a line, move the cursor or change the text direction, which would let
-/// untrusted text forge or hide lines.
-pub(crate) fn breaks_lines(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{2028}' | '\u{2029}' | '\u{061C}' | '\u{200E}' | '\u{200F}' | '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}')
-}
 
 /// Returns a hint for `DOMAIN\name` or `private$\test` in double quotes, where TOML reads the backslash as an escape.
 /// Returns `None` for other text.

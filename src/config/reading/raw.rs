@@ -17,10 +17,11 @@ use super::connection_string::is_connection_string;
 use super::environment::{SubstitutionError, substitute};
 use super::files::{FileUse, NamedFile};
 use super::misplaced::{StrayKey, StrayReport, UnsetKeys};
-use super::problem::{Escaped, PROBLEMS_SHOWN, Problem, Quoted, Severity, suggestion};
+use super::problem::{PROBLEMS_SHOWN, Problem, Severity, suggestion};
 use super::secrets::Secret;
 use super::values::{Size, Time};
 use super::{secrets, values};
+use crate::text::{Escaped, Quoted};
 
 /// Maximum number of syntax errors shown for one file; later ones usually follow from the first.
 const SYNTAX_ERRORS_SHOWN: usize = 5;

@@ -5,6 +5,8 @@ use std::net::Ipv6Addr;
 use std::num::NonZeroU16;
 use std::time::Duration;
 
+use crate::text::Quoted;
+
 /// Error for text that is not a valid size or duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -22,7 +24,7 @@ const TIME_UNITS: [(&str, u64); 5] =
 /// count in powers of two.
 pub(crate) fn parse_size(text: &str) -> Result<u64, ParseQuantityError> {
     let (number, unit) = split(text);
-    let quoted = super::problem::Quoted(text);
+    let quoted = Quoted(text);
     let expected = |hint: &str| ParseQuantityError(format!("{quoted} is not a size; {hint}"));
     let number: u64 =
         number.parse().map_err(|_| expected("a whole number with B, KiB, MiB, GiB or TiB is expected"))?;
@@ -47,7 +49,7 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, ParseQuantityError> {
 /// A bare number is refused, because its unit is ambiguous.
 pub(crate) fn parse_time(text: &str) -> Result<Duration, ParseQuantityError> {
     let (number, unit) = split(text);
-    let quoted = super::problem::Quoted(text);
+    let quoted = Quoted(text);
     let expected = |hint: &str| ParseQuantityError(format!("{quoted} is not a time; {hint}"));
     let number: u64 = number.parse().map_err(|_| expected("a whole number with ms, s, m, h or d is expected"))?;
     let Some((_, factor)) = TIME_UNITS.iter().find(|(name, _)| *name == unit) else {

@@ -10,8 +10,9 @@ use super::replies::ResponseQueue;
 use super::route::{Route, SecurityMode};
 use crate::config::main_file::process::QueueManagerConfig;
 use crate::config::names::queue_name;
-use crate::config::reading::problem::{Quoted, Severity};
+use crate::config::reading::problem::Severity;
 use crate::config::reading::raw::Context;
+use crate::text::Quoted;
 
 /// Checks for conflicts between routes: no two may receive for the same queue under any of its names.
 pub(in crate::config) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], route_context: RouteContext<'_>) {

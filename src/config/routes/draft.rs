@@ -18,8 +18,9 @@ use crate::config::main_file::foreign::ForeignComputers;
 use crate::config::main_file::machines::PullSource;
 use crate::config::main_file::machines::section::Machines;
 use crate::config::main_file::process::{LogLevel, QueueManagerConfig};
-use crate::config::reading::problem::{Escaped, Quoted, Severity, suggestion};
+use crate::config::reading::problem::{Severity, suggestion};
 use crate::config::reading::raw::{Document, Located, Section};
+use crate::text::{Escaped, Quoted};
 
 /// A route of either direction.
 #[derive(Clone, Debug)]

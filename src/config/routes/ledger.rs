@@ -8,8 +8,9 @@ use super::draft::RouteDraft;
 use super::msmq_source::Acknowledge;
 use super::return_route::{Delivery, ReturnRoute};
 use crate::config::connector::{BrokerKind, Connectors};
-use crate::config::reading::problem::{Quoted, Severity};
+use crate::config::reading::problem::Severity;
 use crate::config::reading::raw::{Context, Located, Section};
+use crate::text::Quoted;
 
 /// The size of the stream that `declare = true` creates. It has to hold the records of the open deliveries,
 /// which take about 100 bytes each and a share of the entry that they are in.

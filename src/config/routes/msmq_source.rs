@@ -14,9 +14,9 @@ use crate::config::main_file::machines::PullSource;
 use crate::config::main_file::process::QueueManagerConfig;
 use crate::config::names::queue_name;
 use crate::config::reading::files::FileUse;
-use crate::config::reading::problem::Escaped;
 use crate::config::reading::raw::{Located, Section};
 use crate::security::KnownKeyForms;
+use crate::text::Escaped;
 
 /// `[from]` of a route from MSMQ.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use super::shared::Shared;
 use crate::config::names::queue_name;
 use crate::config::names::routing_key::RoutingKeyTemplate;
-use crate::config::reading::problem::Quoted;
 use crate::config::reading::raw::Section;
+use crate::text::Quoted;
 
 /// `on_failure.refused`: where a message goes that can't be forwarded, so that the next one proceeds.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,8 +4,8 @@
 use msmq::wire::MessageProperties;
 
 use crate::config::names::routing_key::{BODY_CLASS, Placeholder};
-use crate::config::reading::problem::Quoted;
 use crate::config::reading::raw::Section;
+use crate::text::Quoted;
 
 /// Names and types are short strings (AMQP 0-9-1, 4.2.5.3).
 const SHORT_STRING: usize = 255;

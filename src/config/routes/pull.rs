@@ -13,8 +13,9 @@ use crate::config::main_file::machines::queue::{ip_of, is_same_host};
 use crate::config::main_file::machines::section::{MachineSection, Machines};
 use crate::config::main_file::machines::{MachineConfig, PullSource, queue};
 use crate::config::names::queue_name;
-use crate::config::reading::problem::{Escaped, Quoted, Severity, suggestion};
+use crate::config::reading::problem::{Severity, suggestion};
 use crate::config::reading::raw::{Context, Located, Section};
+use crate::text::{Escaped, Quoted};
 
 const PREFETCH: u16 = 32;
 const MAX_PREFETCH: u64 = 256;

@@ -1,8 +1,9 @@
 use msmq::wire::Sid;
 
-use crate::config::reading::problem::{Quoted, breaks_lines, with_backslash};
+use crate::config::reading::problem::with_backslash;
 use crate::config::reading::raw::{Located, Section};
 use crate::security::{Access, AccessEntry, AccessList, Trustee};
+use crate::text::{Quoted, breaks_lines};
 
 /// `from.senders`: the senders that a route admits.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use super::route::Route;
 use crate::config::connector::{Connectors, TargetForm};
 use crate::config::names::address::{escape, exchange_and_key, exchange_of, queue_of};
 use crate::config::names::routing_key::{Placeholder, RoutingKeyTemplate};
-use crate::config::reading::problem::Quoted;
+use crate::text::Quoted;
 
 /// Suffix for the names of a queue's dead-letter exchange and dead-letter queue.
 const DEAD_LETTERS: &str = ".dead";

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use msmq::wire::{FormatName, Sid};
 
 use crate::config::reading::files::{MAX_FILE_SIZE, read_bytes};
-use crate::config::reading::problem::{Quoted, suggestion};
+use crate::config::reading::problem::suggestion;
 use crate::config::{
     Config, Destination, ForeignComputer, Problem, Protection, Reseal, ResealForm, ReturnRoute, Route, Senders,
     Severity,
@@ -16,6 +16,7 @@ use crate::config::{
 use crate::directory::file::{NameMatch, Snapshot, UserIndex, material};
 use crate::directory::{Machine, PathName, remedy_for_unknown_destination};
 use crate::security::{Cipher, PublicKey};
+use crate::text::Quoted;
 
 /// Returns a warning for each reference that the directory lacks. These are not errors, because the directory may
 /// change while the bridge runs.

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use super::BridgeUser;
 use crate::config::reading::public_file;
 use crate::config::{Problem, Severity};
-use crate::security::Hex;
+use crate::text::Hex;
 
 /// The copies of one edit. Dropping it removes them, unless they are [kept](Self::keep).
 #[derive(Default)]

@@ -13,13 +13,14 @@ mod snapshot;
 
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 pub(crate) use bridge_user::BridgeUser;
 pub(crate) use editing::{EditError, NewCertificate, NewMachine, NewUser, add_certificate, add_machine};
 use futures_util::future::{BoxFuture, ready};
 use msmq::wire::{Guid, SenderId};
 pub(crate) use names::{NameMatch, UserIndex, groups};
+use parking_lot::RwLock;
 pub use reading::read;
 pub(crate) use reading::{named_files, read_for};
 pub use snapshot::Snapshot;
@@ -77,12 +78,12 @@ impl FileDirectory {
 
     /// Replaces this directory's contents with those of `other`.
     pub fn adopt(&self, other: &Self) {
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = other.snapshot();
+        *self.current.write() = other.snapshot();
     }
 
     /// Returns the current contents.
     pub fn snapshot(&self) -> Arc<Snapshot> {
-        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.current.read())
     }
 
     fn answer<'a, T: Send + Sync + 'a>(

@@ -16,11 +16,12 @@ use super::names::{NameMatch, UserIndex};
 use super::{Snapshot, material};
 use crate::config::names::queue_name::{check_spelling, parse_with_hint};
 use crate::config::reading::file_error::{FileError, PathError};
-use crate::config::reading::problem::{Quoted, breaks_lines, with_backslash};
+use crate::config::reading::problem::with_backslash;
 use crate::config::reading::raw::{Context, Document, Located, Section};
 use crate::config::reading::{files, route_files};
 use crate::config::{Config, FileUse, Problem, Problems, Severity, USUAL_DIRECTORY as USUAL_NAME, warn_of_modes};
 use crate::security::{Access, AccessEntry, AccessList, Provider, PublicKey, Trustee};
+use crate::text::{Quoted, breaks_lines};
 
 /// Size limit for the directory file. A user takes about 150 bytes.
 const MAX_SIZE: u64 = 64 << 20;

@@ -25,8 +25,8 @@ use super::dn;
 use super::entry::{Entry, referenced_dn};
 use super::guard::{ResponseValidator, check_elements};
 use crate::config::reading::files::read_bytes;
-use crate::config::reading::problem::Escaped;
 use crate::config::{LdapConfig, LdapSecurity, LdapUri, Password};
+use crate::text::Escaped;
 
 /// An authenticated connection to one LDAP server. Supports concurrent requests.
 pub(super) struct Connection {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ldap3::asn1::{PL, StructureTag};
 use percent_encoding::percent_decode_str;
 
-use crate::config::reading::problem::Escaped;
+use crate::text::Escaped;
 
 /// An LDAP object. Attribute values are raw bytes, which the caller interprets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

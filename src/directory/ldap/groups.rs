@@ -9,8 +9,8 @@ use super::forest::{Domain, Forest};
 use super::names::{SIDS_PER_SEARCH, is_builtin, sid_of};
 use super::rights::GROUPS_RIGHT;
 use super::{LdapDirectory, filter};
-use crate::config::reading::problem::Escaped;
 use crate::security::{AccessList, Groups, Trustee};
+use crate::text::Escaped;
 
 /// Only a base search returns these. The second has the universal groups of all domains (MS-ADTS 3.1.1.4.5.20).
 pub(super) const TOKEN_GROUPS: &str = "tokenGroups";

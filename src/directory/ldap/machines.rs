@@ -10,8 +10,8 @@ use super::super::{Answer, Host, Machine, MachineAddress, PublicKeys, Unavailabl
 use super::connection::{Scope, Search};
 use super::searching::Wanted;
 use super::{Entry, LdapDirectory, dn, filter, only, users};
-use crate::config::reading::problem::Escaped;
 use crate::directory::registration::{MAX_COMPUTER_NAME, computer_name};
+use crate::text::Escaped;
 
 /// Object class of a queue manager, which is a child of its computer object (MS-MQDSSM 2.2.1).
 pub(super) const QUEUE_MANAGER: &str = "mSMQConfiguration";

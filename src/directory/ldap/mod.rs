@@ -49,8 +49,8 @@ pub(crate) use survey::DirectoryCounts;
 use super::{
     AccountState, Answer, CacheMode, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User, UserQuery,
 };
-use crate::config::reading::problem::Escaped;
 use crate::config::{LdapConfig, LdapUri};
+use crate::text::Escaped;
 
 /// A directory backed by Active Directory. Cheap to clone. Connects on the first lookup.
 #[derive(Clone, Debug)]

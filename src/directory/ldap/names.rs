@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use lru::LruCache;
 use msmq::Moment;
 use msmq::wire::Sid;
+use parking_lot::Mutex;
 
 use super::super::Unavailable;
 use super::forest::Forest;
@@ -61,7 +62,7 @@ impl NameCache {
     }
 
     fn with<T>(&self, look: impl FnOnce(&mut CachedNames) -> T) -> T {
-        look(&mut self.known.lock().unwrap_or_else(PoisonError::into_inner))
+        look(&mut self.known.lock())
     }
 }
 

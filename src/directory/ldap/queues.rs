@@ -11,9 +11,9 @@ use super::machines::guid_of;
 use super::searching::Wanted;
 use super::{Entry, InvalidAttribute, LdapDirectory, dn, filter, only};
 use crate::config::names::queue_name::folded;
-use crate::config::reading::problem::Escaped;
 use crate::directory::registration::queue_names;
 use crate::security::AccessList;
+use crate::text::Escaped;
 
 const ATTRIBUTES: [&str; 8] = [
     "objectGUID",

@@ -10,8 +10,8 @@ use super::groups::TOKEN_GROUPS;
 use super::searching::Wanted;
 use super::survey::SIGNERS;
 use super::{Entry, LdapDirectory, dn, filter};
-use crate::config::reading::problem::Escaped;
 use crate::security::{Access, AccessList, Trustee};
+use crate::text::Escaped;
 
 /// The names of the property sets (MS-ADTS 3.1.1.2.3.3) in the administration tools.
 const RESTRICTIONS_RIGHT: &str = "\"Read account restrictions\"";

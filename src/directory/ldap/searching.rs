@@ -13,7 +13,7 @@ use super::connection::{Scope, Search, SearchResults};
 use super::forest::{Domain, Forest};
 use super::servers::ServerPool;
 use super::{Entry, LdapDirectory, dn};
-use crate::config::reading::problem::Escaped;
+use crate::text::Escaped;
 
 /// What a search is for. It asks no more domains than that needs, so that an outage of one does not stop the others.
 #[derive(Clone, Copy)]

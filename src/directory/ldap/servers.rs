@@ -1,8 +1,8 @@
 //! Failover and back-off across the configured LDAP servers.
 
 use std::fmt::Write as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use mqbridge_backoff::Exponential;
@@ -13,8 +13,8 @@ use tokio::task::JoinHandle;
 
 use super::super::{Reachability, Unavailable};
 use super::connection::{Connection, LdapFailure, LdapFailureKind, Search, SearchResults, Transport, of_controller};
-use crate::config::reading::problem::Escaped;
 use crate::config::{LdapConfig, LdapUri, Password};
+use crate::text::Escaped;
 
 /// Failover among a directory's servers: keeps one connection, opened on demand to the first server that responds.
 ///
@@ -30,16 +30,16 @@ pub(super) struct ServerPool {
     clock: Clock,
     state: Mutex<FailoverState>,
     /// Outcome of the last request. Has its own lock, so that reading it never waits for a connection attempt.
-    reach: std::sync::Mutex<Reachability>,
+    reach: parking_lot::Mutex<Reachability>,
     /// The cause and the remedy of the last attempt to connect, if it has failed and they are known.
-    advice: std::sync::Mutex<Option<(String, String)>>,
+    advice: parking_lot::Mutex<Option<(String, String)>>,
     /// The last refused login. Locked during each login, because all servers share the account and a refused login
     /// must not be retried on another. Lock order: `state` first.
     logins: Arc<Mutex<Option<RefusedLogin>>>,
-    last_read: Arc<std::sync::Mutex<LastPassword>>,
+    last_read: Arc<parking_lot::Mutex<LastPassword>>,
     /// The pools for the controllers of single domains. They share one `logins`, so that a large forest does not lock
     /// the account, but not this pool's, so that no other domain can stop the configured servers.
-    domains: std::sync::Mutex<Vec<Arc<Self>>>,
+    domains: parking_lot::Mutex<Vec<Arc<Self>>>,
 }
 
 /// The last valid password, used while the password file is missing or invalid, as during a rotation.
@@ -107,7 +107,7 @@ impl ServerPool {
         config: LdapConfig,
         clock: Clock,
         logins: Arc<Mutex<Option<RefusedLogin>>>,
-        last_read: Arc<std::sync::Mutex<LastPassword>>,
+        last_read: Arc<parking_lot::Mutex<LastPassword>>,
     ) -> Self {
         let state = FailoverState { passed_over: vec![Moment::ZERO; config.uris.len()], ..FailoverState::default() };
         Self {
@@ -117,10 +117,10 @@ impl ServerPool {
             config: Arc::new(config),
             clock,
             state: Mutex::new(state),
-            reach: std::sync::Mutex::default(),
-            advice: std::sync::Mutex::default(),
+            reach: parking_lot::Mutex::default(),
+            advice: parking_lot::Mutex::default(),
             logins,
-            domains: std::sync::Mutex::default(),
+            domains: parking_lot::Mutex::default(),
         }
     }
 
@@ -143,7 +143,7 @@ impl ServerPool {
     }
 
     fn pool_of(self: &Arc<Self>, uris: &[LdapUri], advice: impl FnOnce() -> (String, String)) -> Arc<Self> {
-        let mut domains = self.domains();
+        let mut domains = self.domains.lock();
         if let Some(known) = domains.iter().chain([self]).find(|pool| pool.config.uris == uris) {
             return Arc::clone(known);
         }
@@ -157,21 +157,17 @@ impl ServerPool {
 
     /// Drops the pools of controllers that the forest no longer has.
     pub(super) fn retain_controllers(&self, is_current: impl Fn(&[LdapUri]) -> bool) {
-        self.domains().retain(|pool| is_current(&pool.config.uris));
+        self.domains.lock().retain(|pool| is_current(&pool.config.uris));
     }
 
     /// Returns the pool that speaks for the directory's health: the first that is needed and unreachable, or else this one.
     pub(super) fn worst(self: &Arc<Self>) -> Arc<Self> {
         let is_down = |pool: &&Arc<Self>| pool.is_needed() && matches!(pool.reach(), Reachability::Unreachable { .. });
-        Arc::clone([self].into_iter().chain(self.domains().iter()).find(is_down).unwrap_or(self))
+        Arc::clone([self].into_iter().chain(self.domains.lock().iter()).find(is_down).unwrap_or(self))
     }
 
     fn is_needed(&self) -> bool {
         self.outage_advice.is_none() || self.is_needed.load(Ordering::Relaxed)
-    }
-
-    fn domains(&self) -> std::sync::MutexGuard<'_, Vec<Arc<Self>>> {
-        self.domains.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn config(&self) -> &LdapConfig {
@@ -184,7 +180,7 @@ impl ServerPool {
 
     /// Clears all back-offs, so that the next attempt is made immediately.
     pub(super) async fn wake(&self) {
-        self.domains().clear();
+        self.domains.lock().clear();
         let mut state = self.state.lock().await;
         state.rest = None;
         state.failures = 0;
@@ -264,22 +260,22 @@ impl ServerPool {
 
     /// Returns the directory's reachability as of the last request.
     pub(super) fn reach(&self) -> Reachability {
-        self.reach.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.reach.lock().clone()
     }
 
     pub(super) fn advice(&self) -> Option<(String, String)> {
-        self.advice.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.advice.lock().clone()
     }
 
     fn reached(&self, connection: &Connection) {
         self.is_needed.store(false, Ordering::Relaxed);
         let server = Some(connection.server().to_string());
-        *self.reach.lock().unwrap_or_else(PoisonError::into_inner) = Reachability::Reachable { server };
+        *self.reach.lock() = Reachability::Reachable { server };
     }
 
     /// Records that the directory is unreachable, keeping the start time of an ongoing outage.
     fn missed(&self, reason: &str) {
-        let mut reach = self.reach.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reach = self.reach.lock();
         let since = match *reach {
             Reachability::Unreachable { since, .. } => since,
             Reachability::Untried | Reachability::Reachable { .. } => self.clock.now(),
@@ -398,7 +394,7 @@ impl ServerPool {
         let mut refused = self.logins.lock().await;
         self.check_not_resting(refused.as_ref(), &password)?;
         let opened = async { transport?.log_in(password.clone()).await }.await;
-        *self.advice.lock().unwrap_or_else(PoisonError::into_inner) = match opened.as_ref().map_err(|it| &it.kind) {
+        *self.advice.lock() = match opened.as_ref().map_err(|it| &it.kind) {
             Err(LdapFailureKind::Tls(advice)) => Some((advice.cause.clone(), advice.remedy.clone())),
             Err(LdapFailureKind::Login(meaning)) => Some((
                 format!("the directory refuses the login{}", meaning.map_or_default(|it| format!(": {it}"))),
@@ -430,7 +426,7 @@ impl ServerPool {
     /// Returns the password from the file, or the previous one while the file is unusable.
     async fn password(&self) -> Result<Password, String> {
         let read = self.read_password().await;
-        let mut last = self.last_read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last_read.lock();
         let reason = match read {
             Ok(password) => {
                 *last = LastPassword { password: Some(password.clone()), error: None };

@@ -6,8 +6,8 @@ use super::forest::Domain;
 use super::searching::Wanted;
 use super::{LdapDirectory, filter, logon};
 use crate::config::LdapUri;
-use crate::config::reading::problem::Escaped;
 use crate::directory::registration::how_to_enable;
+use crate::text::Escaped;
 
 pub(super) const SIGNERS: &str = "(&(objectClass=user)(mSMQSignCertificates=*))";
 

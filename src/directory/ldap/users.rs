@@ -9,7 +9,7 @@ use super::super::{Answer, Unavailable, User, UserDetail, UserKey, UserQuery};
 use super::names::sid_of;
 use super::searching::Wanted;
 use super::{Entry, LdapDirectory, filter, only};
-use crate::config::reading::problem::Escaped;
+use crate::text::Escaped;
 
 impl LdapDirectory {
     /// Looks up a user (MS-MQDSSM 3.1.6.4.6). Computers count as users, because services without their own account send

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use msmq::wire::UserMessage;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{HeadState, Offer, WritePolicy};
@@ -136,7 +137,7 @@ impl MemoryHeads {
         let was_listed = std::mem::replace(&mut head.is_listed, true);
         drop((head, insertion));
         if !was_listed {
-            self.locked().push(Arc::clone(queue));
+            self.queues.lock().push(Arc::clone(queue));
             self.filled.notify_one();
         }
         if !has_woken_readers {
@@ -145,13 +146,13 @@ impl MemoryHeads {
     }
 
     pub(in crate::store) fn queues(&self) -> Vec<Arc<Queue>> {
-        self.locked().clone()
+        self.queues.lock().clone()
     }
 
     /// Returns the state of each non-empty head, and removes empty ones from the list.
     pub(super) fn states(&self) -> Vec<HeadState> {
         let mut states = Vec::new();
-        self.locked().retain(|queue| {
+        self.queues.lock().retain(|queue| {
             let mut head = queue.head();
             let messages = head.messages.len();
             states.extend(head.span().map(|(oldest, newest)| HeadState { queue: queue.id, messages, oldest, newest }));
@@ -163,9 +164,5 @@ impl MemoryHeads {
 
     pub(super) async fn filled(&self) {
         self.filled.notified().await;
-    }
-
-    fn locked(&self) -> MutexGuard<'_, Vec<Arc<Queue>>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -17,7 +17,6 @@ pub(super) mod parked;
 pub(super) mod pending;
 pub(super) mod reservations;
 
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use msmq::wire::{MessageId, UserMessage};
@@ -163,7 +162,7 @@ impl Shared {
     /// Runs a request on the calling thread if it needs no disk and no other request is ahead of it. Otherwise returns
     /// the request.
     pub(super) fn try_in_memory(&self, request: Request) -> Option<Request> {
-        let mut idle = self.writer_state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.writer_state.lock();
         let Some(writer_state) = idle.as_deref_mut() else { return Some(request) };
         let is_next = self.line.is_idle() && !writer_state.is_behind_parked(&request);
         if !is_next

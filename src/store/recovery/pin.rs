@@ -1,7 +1,8 @@
 //! Lets another process read the file of an open store.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use redb::{ReadTransaction, ReadableDatabase};
 
 use crate::store::engine_errors::catch_engine_panic;
@@ -16,7 +17,7 @@ pub(crate) struct Pin(Arc<Slot>);
 impl Pin {
     /// Returns whether the pin is still active. It ends early if the store is closed, or reopened after an error.
     pub(crate) fn is_held(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.0.lock().is_some()
     }
 }
 
@@ -27,8 +28,8 @@ pub(in crate::store) struct Pins(Mutex<Vec<Weak<Slot>>>);
 impl Pins {
     /// Ends all pins: a transaction that outlived its database would keep the file locked.
     pub(in crate::store) fn release(&self) {
-        for slot in self.0.lock().unwrap_or_else(PoisonError::into_inner).drain(..).filter_map(|slot| slot.upgrade()) {
-            slot.lock().unwrap_or_else(PoisonError::into_inner).take();
+        for slot in self.0.lock().drain(..).filter_map(|slot| slot.upgrade()) {
+            slot.lock().take();
         }
     }
 }
@@ -38,12 +39,12 @@ impl Store {
     pub(crate) fn pin(&self) -> Result<Pin, StoreError> {
         let shared = &self.writer.shared;
         shared.look_for_file()?;
-        let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
+        let engine = shared.engine.read();
         let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
         let transaction =
             catch_engine_panic(|| Ok(engine.get()?.begin_read()?)).map_err(|fault| shared.failed(&fault))?;
         let slot = Arc::new(Mutex::new(Some(transaction)));
-        let mut pins = engine.pins.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pins = engine.pins.0.lock();
         pins.retain(|pin| pin.strong_count() > 0);
         pins.push(Arc::downgrade(&slot));
         Ok(Pin(slot))

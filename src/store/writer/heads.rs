@@ -2,7 +2,6 @@
 //! commit leaves nothing to undo.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::PoisonError;
 
 use redb::{ReadableDatabase, ReadableTable};
 
@@ -259,7 +258,7 @@ impl Writer<'_> {
         for queue in self.shared.heads.queues() {
             let positions: Vec<_> = queue.head().iter().map(|(position, _)| position).collect();
             let written = catch_engine_panic(|| {
-                let engine = self.shared.engine.read().unwrap_or_else(PoisonError::into_inner);
+                let engine = self.shared.engine.read();
                 let engine = engine.as_ref().ok_or_else(|| DatabaseFailure::new("the database is not open"))?;
                 let table = engine.get()?.begin_read()?.open_table(schema::MESSAGES)?;
                 let mut written = Vec::new();

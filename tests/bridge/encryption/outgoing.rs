@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use mqbridge::internals::bridge::{Credentials, Selector};
 use mqbridge::internals::security::{
-    Authenticity, Certificate, Cipher, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, Provider,
-    SignatureVersion,
+    Authenticity, Certificate, Cipher, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, Provider, SignatureVersion,
 };
 use msmq::wire::{SenderId, UserMessage};
 use test_support::machine::FakeQueueManager;

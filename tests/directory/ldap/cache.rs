@@ -367,7 +367,10 @@ async fn refreshes_before_a_refusal_are_rate_limited() {
     advance(Duration::from_secs(30)).await;
     assert!(cached.fresh_user_by_sid(&alice()).await.is_err());
     assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
-    assert!(cached.machine_by_guid(win01(), CacheMode::Cached).await.is_err() && cached.machine_by_guid(win01(), CacheMode::Fresh).await.is_err());
+    assert!(
+        cached.machine_by_guid(win01(), CacheMode::Cached).await.is_err()
+            && cached.machine_by_guid(win01(), CacheMode::Fresh).await.is_err()
+    );
 }
 
 /// Names are case-insensitive. Each kind of entry has its own cache and counters.
@@ -381,7 +384,10 @@ async fn every_kind_of_entry_is_cached_and_counted() {
         cached.machine_by_guid(win01(), CacheMode::Cached).await.unwrap();
         cached.machine_by_name(if round == 1 { "win01" } else { "WIN01" }).await.unwrap();
         cached.queue_by_guid(win01()).await.unwrap();
-        cached.queue_by_path(&path(if round == 1 { r"win01\orders" } else { r"WIN01\Orders" }), CacheMode::Cached).await.unwrap();
+        cached
+            .queue_by_path(&path(if round == 1 { r"win01\orders" } else { r"WIN01\Orders" }), CacheMode::Cached)
+            .await
+            .unwrap();
         assert_eq!(behind.asked(), 6);
     }
     let report = cached.report();

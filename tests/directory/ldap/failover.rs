@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use mqbridge::internals::config::{LdapUri, PasswordSource};
-use mqbridge::internals::directory::ldap::LdapDirectory;
 use mqbridge::internals::directory::Unavailable;
+use mqbridge::internals::directory::ldap::LdapDirectory;
 use msmq::net::Clock;
 use test_support::event_log::EventLog;
 use test_support::wait::{TIMEOUT, pass, until};

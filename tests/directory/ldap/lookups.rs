@@ -1,13 +1,12 @@
 //! LDAP lookups distinguish entries that are found, absent and unreadable.
 
-use mqbridge::directory::CacheMode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use mqbridge::internals::directory::ldap::LdapDirectory;
 use mqbridge::internals::directory::published::write_sign_certificates;
 use mqbridge::internals::directory::{
-    Directory as _, Host, MachineAddress, PrivacyLevel, PublicKeys, Unavailable, User, digest,
+    CacheMode, Directory as _, Host, MachineAddress, PrivacyLevel, PublicKeys, Unavailable, User, digest,
 };
 use mqbridge::internals::security::Groups;
 use msmq::net::Clock;
@@ -155,7 +154,9 @@ async fn an_ambiguous_identity_matches_neither_object() {
         search.is_about("mSMQConfiguration").then(|| ScriptedResponse::Entries(vec![manager(&win01(), &keys()), twin]))
     }));
     let directory = server.directory();
-    for answer in [directory.machine_by_guid(win01(), CacheMode::Cached).await, directory.machine_by_name("win01").await] {
+    for answer in
+        [directory.machine_by_guid(win01(), CacheMode::Cached).await, directory.machine_by_name("win01").await]
+    {
         let reason = answer.unwrap_err().reason;
         assert!(reason.contains(MANAGER_DN) && reason.contains(other), "{reason}");
     }

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use mqbridge::internals::directory::ldap::LdapDirectory;
 use mqbridge::internals::directory::Unavailable;
+use mqbridge::internals::directory::ldap::LdapDirectory;
 use msmq::net::Clock;
 
 use super::ber::{self, element, entry};

@@ -71,7 +71,7 @@ fn a_misplaced_or_faulty_connection_string_is_explained_and_never_shown() {
         (given.clone(), "all users can read this password"),
         ("connection_string = 's3cret='".to_owned(), "connection_string: not a connection string"),
         ("connection_string_file = 'key'".to_owned(), "key: not a connection string"),
-        ("connection_string_file = 'wide'".to_owned(), "is in UTF-16"),
+        ("connection_string_file = 'wide'".to_owned(), "as UTF-16 without a byte order mark"),
         ("connection_string = 'Endpoint=sb://bus.example/'".to_owned(), "has no SharedAccessKey"),
         (String::new(), "uri_file or connection_string"),
     ] {

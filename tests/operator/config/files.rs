@@ -60,10 +60,13 @@ fn files_that_are_not_configuration_are_reported() {
     fs::write(&path, [b'a', 0xFF]).unwrap();
     let foreign = "is not UTF-8 text: line 1 has a character in another encoding; save it as UTF-8";
     assert_eq!(files.problems(), [format!("mqbridge.toml: {foreign}")]);
-    for bytes in [b"\xFF\xFE[\0".as_slice(), b"\xFE\xFF\0[", b"[\0a\0"] {
-        fs::write(&path, bytes).unwrap();
-        let wide = "is in UTF-16, which Notepad and PowerShell call Unicode; save it as UTF-8";
-        assert_eq!(files.problems(), [format!("mqbridge.toml: {wide}")]);
+    fs::write(&path, b"[\0a\0").unwrap();
+    let wide = "has NUL bytes, as UTF-16 without a byte order mark has; save it as UTF-8";
+    assert_eq!(files.problems(), [format!("mqbridge.toml: {wide}")]);
+    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+        let saved = format!("\u{FEFF}routes_dir = 'Wege für Aufträge'\n{MAIN}").replace('\n', "\r\n");
+        fs::write(&path, saved.encode_utf16().flat_map(unit).collect::<Vec<_>>()).unwrap();
+        assert_eq!(files.problems(), ["mqbridge.toml:1: routes_dir: Wege für Aufträge does not exist"]);
     }
     fs::write(&path, vec![b'#'; (1 << 20) + 1]).unwrap();
     assert_eq!(files.problems(), ["mqbridge.toml: is larger than the limit of 1 MiB"]);

@@ -1,10 +1,9 @@
 //! Directory entries are found by each of their identifiers and by no other.
 
-use mqbridge::directory::CacheMode;
 use std::sync::Arc;
 
 use futures_util::future::FutureExt;
-use mqbridge::internals::directory::{Directory, Unavailable, digest};
+use mqbridge::internals::directory::{CacheMode, Directory, Unavailable, digest};
 use mqbridge::internals::security::Trustee;
 use msmq::wire::{Guid, Sid};
 
@@ -37,7 +36,11 @@ async fn entries_are_found_by_every_identifier_and_unknown_ones_are_absent() {
     // A machine's certificate does not match any user.
     assert_eq!(directory.user_by_certificate(digest(&certificate("bob"))).await, Ok(None));
 
-    let win01 = directory.machine_by_guid(guid("C778CA24-7C5A-4060-80C0-AEEE428D53AE"), CacheMode::Cached).await.unwrap().unwrap();
+    let win01 = directory
+        .machine_by_guid(guid("C778CA24-7C5A-4060-80C0-AEEE428D53AE"), CacheMode::Cached)
+        .await
+        .unwrap()
+        .unwrap();
     let addresses: Vec<_> = win01.addresses.iter().map(ToString::to_string).collect();
     assert_eq!(addresses, ["10.1.2.3", "10.1.2.4:1802", "win01.corp.example"]);
     assert_eq!(win01.certificates, [certificate("bob")]);
@@ -50,9 +53,14 @@ async fn entries_are_found_by_every_identifier_and_unknown_ones_are_absent() {
     let orders = directory.queue_by_guid(guid("a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a")).await.unwrap().unwrap();
     let trustees: Vec<_> = orders.access.as_ref().unwrap().entries().iter().map(|entry| &entry.trustee).collect();
     assert_eq!(trustees[..2], [&Trustee::Group("orders-senders".to_owned()), &Trustee::Everyone]);
-    let by_path = directory.queue_by_path(&r"BRIDGE01\Orders".parse().unwrap(), CacheMode::Cached).await.unwrap().unwrap();
+    let by_path =
+        directory.queue_by_path(&r"BRIDGE01\Orders".parse().unwrap(), CacheMode::Cached).await.unwrap().unwrap();
     assert!(Arc::ptr_eq(&orders, &by_path));
-    let audit = directory.queue_by_path(&r"bridge01\PRIVATE$\AUDIT".parse().unwrap(), CacheMode::Cached).await.unwrap().unwrap();
+    let audit = directory
+        .queue_by_path(&r"bridge01\PRIVATE$\AUDIT".parse().unwrap(), CacheMode::Cached)
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!((audit.private_id, audit.guid, &audit.access), (Some(10), None, &None));
     assert_eq!(directory.queue_by_path(&r"bridge01\audit".parse().unwrap(), CacheMode::Cached).await, Ok(None));
     assert_eq!(directory.queue_by_path(&r"bridge02\orders".parse().unwrap(), CacheMode::Cached).await, Ok(None));

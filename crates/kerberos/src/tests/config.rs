@@ -31,10 +31,17 @@ fn dns_is_asked_by_default() {
 }
 
 #[test]
+fn a_file_in_utf_16_is_read() {
+    let folder = TempDir::new().unwrap();
+    let wide: Vec<_> =
+        "\u{feff}[libdefaults]\r\ndns_lookup_kdc = false".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert!(!read(save(&folder, "notepad", wide)).unwrap().libdefaults.dns_lookup_kdc);
+}
+
+#[test]
 fn a_file_that_cannot_be_read_is_named() {
     let folder = TempDir::new().unwrap();
     assert_unavailable(read(folder.path().join("absent")), "absent: No such file");
-    assert_unavailable(read(save(&folder, "notepad", b"\xff\xfe[\0")), "UTF-16");
     let cycle = format!("include {}", folder.path().join("cycle").display());
     assert_unavailable(read(save(&folder, "cycle", cycle)), "more than 100 files");
 }

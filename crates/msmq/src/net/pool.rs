@@ -1,10 +1,11 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -288,7 +289,7 @@ impl SessionPool {
 
     /// Returns the address and the error if the last [`Unreachable`] of the machine `key` is a failed TCP connection.
     pub fn connect_error(&self, key: &str) -> Option<(SocketAddr, io::ErrorKind)> {
-        self.connect_errors.lock().unwrap_or_else(PoisonError::into_inner).get(key).copied()
+        self.connect_errors.lock().get(key).copied()
     }
 
     /// Records a successful send to the machine `key`, which resets the backoff.
@@ -298,26 +299,22 @@ impl SessionPool {
 
     /// Waits for the outgoing sessions to end after the stop signal.
     pub async fn finished(&self) {
-        let mut links = std::mem::take(&mut *self.links());
+        let mut links = std::mem::take(&mut *self.links.lock());
         while links.join_next().await.is_some() {}
     }
 
     /// Aborts all outgoing sessions.
     pub fn abandon(&self) {
-        drop(std::mem::take(&mut *self.links()));
+        drop(std::mem::take(&mut *self.links.lock()));
     }
 
     fn line(&self, key: &str) -> Arc<tokio::sync::Mutex<PeerEntry>> {
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.lines.lock();
         Arc::clone(lines.entry(key.to_owned()).or_default())
     }
 
-    fn links(&self) -> std::sync::MutexGuard<'_, JoinSet<()>> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn fail(&self, key: &str, line: &mut PeerEntry, CallError { reason, connect }: CallError) -> Unreachable {
-        let mut errors = self.connect_errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut errors = self.connect_errors.lock();
         match connect {
             Some(error) => errors.insert(key.to_owned(), error),
             None => errors.remove(key),
@@ -331,7 +328,7 @@ impl SessionPool {
 
     async fn call(&self, local: Guid, located: &PeerLocation) -> Result<SessionHandle, CallError> {
         {
-            let mut links = self.links();
+            let mut links = self.links.lock();
             while links.try_join_next().is_some() {}
             if links.len() >= self.parts.most {
                 return Err(format!("the limit of {} outgoing sessions is reached", self.parts.most).into());
@@ -363,7 +360,7 @@ impl SessionPool {
         let (caller, opened) = oneshot::channel();
         let role = ConnectionRole::Initiator { server, pinged: ping_port.is_some(), caller };
         let link = SessionDriver::new(*clock, settings, Arc::clone(reception), peer, sessions, role);
-        self.links().spawn(link.run(stream, stop.clone()));
+        self.links.lock().spawn(link.run(stream, stop.clone()));
         opened
             .await
             .unwrap_or_else(|_| Err("shutting down".to_owned()))

@@ -1,7 +1,8 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::counters::{SessionCounters, SessionCounts};
@@ -246,9 +247,9 @@ impl Sessions {
         self.locked().evict_oldest();
     }
 
-    fn locked(&self) -> std::sync::MutexGuard<'_, RegistryState> {
+    fn locked(&self) -> parking_lot::MutexGuard<'_, RegistryState> {
         // Poisoning is harmless: no change leaves the state half updated.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::Moment;
 use crate::wire::Guid;
@@ -85,7 +86,7 @@ impl TurnedAwayTable {
         now: Moment,
     ) {
         let Caller { address, machine, .. } = caller;
-        let mut table = self.locked();
+        let mut table = self.0.lock();
         let first_of_address = Caller { address, machine: Guid::NULL, server: Guid::NULL };
         let of_address = table.range(first_of_address..).take_while(|(other, _)| other.address == address);
         let is_full = table.len() >= MAX_PEERS || of_address.count() >= MAX_PEERS_PER_ADDRESS;
@@ -99,15 +100,11 @@ impl TurnedAwayTable {
     }
 
     pub(super) fn forget(&self, caller: Caller) {
-        self.locked().remove(&caller);
+        self.0.lock().remove(&caller);
     }
 
     pub(super) fn retain(&self, mut keep: impl FnMut(&TurnedAway) -> bool) {
-        self.locked().retain(|_, peer| keep(peer));
-    }
-
-    fn locked(&self) -> MutexGuard<'_, BTreeMap<Caller, TurnedAway>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().retain(|_, peer| keep(peer));
     }
 }
 
@@ -121,7 +118,7 @@ mod tests {
     }
 
     fn attempts(table: &TurnedAwayTable) -> Vec<u32> {
-        table.locked().values().map(|peer| peer.attempts).collect()
+        table.0.lock().values().map(|peer| peer.attempts).collect()
     }
 
     #[test]

@@ -152,7 +152,7 @@ async fn a_hit_does_not_wait_for_the_keyring() {
     let requester = sender(1, SenderTrustLevel::Good);
     decryptor.decrypt(&body, &policy, requester).await.unwrap();
     let (same, (done, result)) = (decryptor.clone(), std::sync::mpsc::channel());
-    let _replacing = decryptor.0.keyring.write().unwrap();
+    let _replacing = decryptor.0.keyring.write();
     std::thread::spawn(move || done.send(same.decrypt(&body, &policy, requester).now_or_never()).unwrap());
     assert!(matches!(result.recv_timeout(Duration::from_mins(1)), Ok(Some(Ok(_)))));
 }

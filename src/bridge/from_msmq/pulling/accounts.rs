@@ -11,12 +11,13 @@ mod login_queue;
 mod tests;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::Fault;
 use msmq::Moment;
 use msmq::net::Clock;
+use parking_lot::Mutex;
 
 use self::login_queue::{LoginQueue, Turn};
 
@@ -119,7 +120,7 @@ impl Accounts {
     /// the others by one lease at most.
     pub(super) async fn permit(&self, credential: &Credential, clock: Clock) -> Result<LoginPermit, Refusal> {
         let [of_machine, of_account] = [Some(credential.host.clone()), None]
-            .map(|host| Arc::clone(self.tables().queues.entry((credential.account.clone(), host)).or_default()));
+            .map(|host| Arc::clone(self.0.lock().queues.entry((credential.account.clone(), host)).or_default()));
         // Until the credentials have worked, slow refusals could add up, so only two logins may be open.
         let leases = || {
             let leases: &[_] = &[ACCOUNT_LEASE, MACHINE_LEASE];
@@ -145,7 +146,7 @@ impl Accounts {
 
     /// Permits one more attempt for each refused credential.
     pub(crate) fn forget_refusals(&self) {
-        for history in self.tables().histories.values_mut() {
+        for history in self.0.lock().histories.values_mut() {
             history.refusal = None;
             for host in history.hosts.values_mut() {
                 host.refusal = None;
@@ -154,11 +155,7 @@ impl Accounts {
     }
 
     fn with_history<T>(&self, credential: &Credential, work: impl FnOnce(&mut History) -> T) -> T {
-        work(self.tables().histories.entry((credential.account.clone(), credential.secret)).or_default())
-    }
-
-    fn tables(&self) -> MutexGuard<'_, Tables> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        work(self.0.lock().histories.entry((credential.account.clone(), credential.secret)).or_default())
     }
 }
 

@@ -1,8 +1,8 @@
 //! Opens a queue on Windows with its machine's credentials.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use msmq::net::{Anonymous, Clock, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
 use msmq::remote::{Access, Ntlm, SecurityContext, SecurityError};
 use msmq::wire::{Guid, QueuePath, QueueSuffix};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
@@ -20,7 +21,7 @@ use crate::config::main_file::machines::{MAPPER_PORT, MachineConfig, MachineLogi
 use crate::config::names::queue_name::is_journal;
 use crate::config::reading::files::{MAX_FILE_SIZE, read_any};
 use crate::features::kerberos;
-use crate::telemetry::text::span;
+use crate::text::span;
 
 /// The computer name that Windows logs for the bridge's NTLM logins.
 const WORKSTATION: &str = "MQBRIDGE";
@@ -312,7 +313,7 @@ struct GuardedLogin<'a> {
 
 impl GuardedLogin<'_> {
     fn keep(&self, permit: Option<LoginPermit>) {
-        *self.permit.lock().unwrap_or_else(PoisonError::into_inner) = permit;
+        *self.permit.lock() = permit;
     }
 }
 

@@ -2,19 +2,20 @@
 //! `route rehearse`.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use msmq::net::{Clock, QueueBrowser, RemoteError, RemoteErrorKind, RemoteLogin, RemoteTrace};
 use msmq::remote::{RemoteMessage, SecurityError};
 use msmq::wire::Guid;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedMutexGuard};
 
 use super::accounts::account_name;
 use super::login::{ContextResult, UnguardedLogin, explain, remote_machine};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::config::main_file::machines::{MachineConfig, MachineLogin, PullSource};
-use crate::telemetry::text::span;
+use crate::text::span;
 
 /// Somebody waits for the result, so a longer `call_timeout` does not apply.
 const MAX_CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -111,7 +112,7 @@ impl QueueProbe {
         let (MachineLogin::Ntlm { account, .. } | MachineLogin::Kerberos { account, .. }) = &machine.login else {
             return None;
         };
-        let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut accounts = self.accounts.lock();
         Some(Arc::clone(accounts.entry(account_name(&account.0, &machine.host)).or_default()))
     }
 }

@@ -1,6 +1,7 @@
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use msmq::wire::{Guid, MessageId, SecurityHeader, SenderId, UserMessage};
+use parking_lot::Mutex;
 
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 
@@ -42,7 +43,7 @@ impl DuplicateKeys {
     }
 
     fn digest(&self, source: Guid, queue: &str) -> Guid {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         match &*last {
             Some(digest) if digest.source == source && digest.queue == queue => digest.value,
             _ => last.insert(Digest { source, queue: queue.to_owned(), value: Guid::derived(source, queue) }).value,

@@ -3,12 +3,13 @@
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use lru::LruCache;
 use msmq::net::{Peer, SettlementHandle};
 use msmq::sequence::OrderCheck;
 use msmq::wire::{BaseHeader, Guid, MessageClass, MessageId, UndecodableMessage, UserMessage};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tracing::field::DisplayValue;
 
@@ -43,7 +44,7 @@ impl Default for UnreadablePacketCounts {
 impl UnreadablePacketCounts {
     /// Counts a packet. Returns `true` if it has arrived often enough to be stored.
     fn note(&self, address: IpAddr, packet: Fingerprint) -> bool {
-        let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut addresses = self.0.lock();
         let packets = addresses.get_or_insert_mut(address, || LruCache::new(PACKETS));
         let times = packets.get_or_insert_mut(packet, || 0);
         *times = times.saturating_add(1);
@@ -303,7 +304,7 @@ mod tests {
             sightings.note(address(2), packet);
         }
         assert!(sightings.note(address(1), [1; 32]));
-        assert!(sightings.0.lock().unwrap().iter().all(|(_, packets)| packets.len() <= PACKETS.get()));
+        assert!(sightings.0.lock().iter().all(|(_, packets)| packets.len() <= PACKETS.get()));
     }
 
     #[test]

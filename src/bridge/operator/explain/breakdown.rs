@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use msmq::wire::MessageId;
 use serde::{Serialize, Serializer};
 
-use crate::telemetry::text::without_numbers;
+use crate::text::{prefix, without_numbers};
 
 /// How many different texts a breakdown tells apart.
 const MAX_GROUPS: usize = 100;
@@ -34,12 +34,12 @@ pub(crate) struct Group {
 
 impl Breakdown {
     pub(super) fn count(&mut self, text: &str, id: Option<MessageId>) {
-        self.count_as(shortened(text).to_owned(), text, id);
+        self.count_as(prefix(text, MAX_TEXT_BYTES).to_owned(), text, id);
     }
 
     /// Like [`Self::count`], but reasons that differ only in sizes or positions are one group.
     pub(super) fn count_reason(&mut self, reason: &str, id: Option<MessageId>) {
-        self.count_as(without_numbers(shortened(reason)), reason, id);
+        self.count_as(without_numbers(prefix(reason, MAX_TEXT_BYTES)), reason, id);
     }
 
     /// Returns the groups, the largest first.
@@ -52,16 +52,12 @@ impl Breakdown {
         if let Some(group) = self.groups.iter_mut().find(|group| group.key == key) {
             group.messages += 1;
         } else if self.groups.len() < MAX_GROUPS {
-            let (text, first_message_id) = (shortened(text).to_owned(), id.map(MessageId::to_text));
+            let (text, first_message_id) = (prefix(text, MAX_TEXT_BYTES).to_owned(), id.map(MessageId::to_text));
             self.groups.push(Group { key, text, messages: 1, first_message_id });
         } else {
             self.ungrouped += 1;
         }
     }
-}
-
-fn shortened(text: &str) -> &str {
-    text.split_at(text.floor_char_boundary(MAX_TEXT_BYTES)).0
 }
 
 fn sorted(groups: &[Group]) -> Vec<&Group> {

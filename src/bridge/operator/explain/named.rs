@@ -6,8 +6,9 @@ use super::{
     Example, ExampleEncryption, ExplainError, Explainer, FOLLOWS_REPLY_TO, IS_FIXED, NameExplanation,
     RemoteDestination, Verdict,
 };
-use crate::config::reading::problem::{Quoted, suggestion};
+use crate::config::reading::problem::suggestion;
 use crate::config::{Destination, ReturnRoute};
+use crate::text::Quoted;
 
 impl Explainer {
     /// Explains a bare word. It means `queue`, the public queue of that name, if the bridge has it, and else a route.

@@ -65,7 +65,7 @@ use crate::bridge::tracking::acks::Acknowledger;
 use crate::bridge::tracking::deliveries::Deliveries;
 use crate::bridge::tracking::queues::outgoing::OutgoingQueues;
 use crate::store::{NewMessage, Store, StoreError, StoredMessage};
-use crate::telemetry::text::shell_quoted;
+use crate::text::shell_quoted;
 
 /// A handle for inspecting and changing the queues in the store. Cheap to clone.
 #[derive(Clone)]

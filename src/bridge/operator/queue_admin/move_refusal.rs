@@ -4,7 +4,7 @@ use super::QueueError;
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::services::queue_names::{TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE};
 use crate::protected_packet::MissingProtection;
-use crate::telemetry::text::shell_quoted;
+use crate::text::shell_quoted;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MoveRefusal {

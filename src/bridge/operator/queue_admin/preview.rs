@@ -1,8 +1,8 @@
 //! Renders the start of a message body as text or hexadecimal.
 
-use std::fmt::Write as _;
-
 use serde::{Deserialize, Serialize};
+
+use crate::text::Hex;
 
 /// The start of a message body, rendered for display.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ pub(crate) fn preview(body: &[u8], body_type: u32, limit: usize) -> BodyPreview 
     };
     let (form, shown) = match text.filter(|text| is_readable(text)) {
         Some(text) => (BodyForm::Text, text),
-        None => (BodyForm::Hex, hex(head)),
+        None => (BodyForm::Hex, Hex(head).to_string()),
     };
     BodyPreview { form, shown, bytes: body.len() as u64, is_cut: !is_whole }
 }
@@ -82,13 +82,6 @@ fn utf16(head: &[u8], is_whole: bool) -> Option<String> {
 /// Whether the text has no control characters other than line ends and tabs.
 fn is_readable(text: &str) -> bool {
     text.chars().all(|letter| !letter.is_control() || matches!(letter, '\t' | '\n' | '\r'))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 #[cfg(test)]

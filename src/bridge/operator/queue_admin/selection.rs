@@ -10,7 +10,7 @@ use super::{Condition, QueueAdmin, QueueError, STEP, decode_beginning};
 use crate::bridge::services::queue_names::{FAILED, REFUSED, UNSENDABLE, system_queue};
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::store::{Reader, RoutedMessage, StoreError, StoredMessage};
-use crate::telemetry::text::shell_quoted;
+use crate::text::shell_quoted;
 
 /// The most bytes that one step reads.
 const STEP_BYTES: usize = 4 << 20;

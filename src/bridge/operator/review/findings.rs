@@ -8,7 +8,7 @@ use connector_management::{Keys, Queue, Reach, RestingPlace, Topology};
 use crate::config::describing::promise::BrokerFacts;
 use crate::config::names::reply_to::queue_name;
 use crate::config::{Accepts, Delivery, LEDGER_BYTES, ManagementConfig, ReturnRoute, Route, Unroutable};
-use crate::telemetry::text::exact_span;
+use crate::text::exact_span;
 
 /// The first version in which every quorum queue has strict priorities.
 const STRICT_PRIORITIES: (u32, u32) = (4, 3);

@@ -2,13 +2,14 @@
 //! for it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
 use futures_util::future::join_all;
 use msmq::net::{Clock, Stop};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::BridgeView;
 use crate::bridge::operator::review::{self, Finding, Review};
@@ -37,7 +38,7 @@ pub(super) struct BrokerReview {
 
 impl BrokerReviews {
     pub(super) fn all(&self) -> MutexGuard<'_, BTreeMap<String, BrokerReview>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

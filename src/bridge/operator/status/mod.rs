@@ -16,12 +16,13 @@ mod snapshot;
 mod summary;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use connector_api::Status;
 use msmq::Moment;
 use msmq::net::{Clock, Sessions, Stop};
 use msmq::wire::Guid;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use self::brokers::BrokerReviews;

@@ -15,8 +15,8 @@ use crate::bridge::operator::queue_admin::QueueKind;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::route_state::RouteState;
 use crate::store::QueueId;
-use crate::telemetry::text::{counted, exact_span, span};
 use crate::telemetry::wait::Awaited;
+use crate::text::{counted, exact_span, span};
 
 /// A check takes time for each route and each stopped destination, so a bridge with thousands checks less often.
 const ROUTES_PER_SECOND: usize = 500;

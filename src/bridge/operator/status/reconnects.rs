@@ -1,10 +1,11 @@
 //! Counts how often connectors re-establish their connections.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use connector_api::Status;
 use msmq::net::Stop;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -22,7 +23,7 @@ struct Inner {
 impl Reconnects {
     /// Returns the number of reconnects of a connector, over all its connections.
     pub(crate) fn of(&self, connector: &str) -> u64 {
-        self.0.counts.lock().unwrap_or_else(PoisonError::into_inner).get(connector).copied().unwrap_or(0)
+        self.0.counts.lock().get(connector).copied().unwrap_or(0)
     }
 
     /// Starts counting the reconnects of these connections, until their connectors are gone or the bridge stops. An
@@ -33,7 +34,7 @@ impl Reconnects {
         tasks: &mut JoinSet<()>,
         stop: &Stop,
     ) {
-        let mut followed = self.0.followed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut followed = self.0.followed.lock();
         followed.retain(|status| status.has_changed().is_ok());
         for (name, status) in connections {
             // A connection that survives a reload must not be counted twice.
@@ -49,7 +50,7 @@ impl Reconnects {
         loop {
             if status.borrow_and_update().is_connected() {
                 if is_lost {
-                    let mut counts = self.0.counts.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut counts = self.0.counts.lock();
                     *counts.entry(name.clone()).or_default() += 1;
                 }
                 (was_connected, is_lost) = (true, false);

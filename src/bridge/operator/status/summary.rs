@@ -12,7 +12,7 @@ use crate::bridge::services::route_state::RouteState;
 use crate::bridge::tracking::queues::outgoing::status::OutgoingStatus;
 use crate::store::Depth;
 use crate::telemetry::RouteReading;
-use crate::telemetry::text::{counted, hit_rate};
+use crate::text::{counted, hit_rate};
 
 pub(super) const EVERY: Duration = Duration::from_secs(10);
 /// With light traffic, the interval doubles after each summary, up to this many seconds.

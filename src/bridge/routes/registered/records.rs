@@ -4,10 +4,11 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::hash::Hash;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use msmq::wire::Guid;
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 use crate::bridge::routes::foreign::prefix_of;
@@ -100,33 +101,39 @@ impl QueueIdRecords {
 
     /// Returns the queue that a directory lists, or once listed, as `PUBLIC=guid`.
     pub(in crate::bridge) fn queue_of_guid(&self, guid: Guid) -> Option<String> {
-        self.known().by_guid.get(&guid).cloned()
+        self.0.known.read().by_guid.get(&guid).cloned()
     }
 
     /// Returns the queue that a directory lists, or once listed, under this number on the computer with this prefix.
     pub(in crate::bridge) fn queue_of_private_id(&self, prefix: &str, id: u32) -> Option<String> {
-        self.known().by_private_id.get(&(prefix.to_owned(), id)).cloned()
+        self.0.known.read().by_private_id.get(&(prefix.to_owned(), id)).cloned()
     }
 
     /// Returns the latest GUID that a directory listed for a queue.
     pub(in crate::bridge) fn guid_of(&self, queue: &str) -> Option<Guid> {
-        self.known().of.get(queue)?.guids.first().copied()
+        self.0.known.read().of.get(queue)?.guids.first().copied()
     }
 
     /// Returns the latest private queue number that a directory listed for a queue.
     pub(in crate::bridge) fn private_id_of(&self, queue: &str) -> Option<u32> {
-        self.known().of.get(queue)?.private_ids.first().copied()
+        self.0.known.read().of.get(queue)?.private_ids.first().copied()
     }
 
     /// Returns whether the queue was last seen under this name.
     pub(super) fn was_shown(&self, queue: &str, shown_as: &str) -> bool {
-        self.known().of.get(queue).is_some_and(|record| record.shown_as.as_deref() == Some(shown_as))
+        self.0.known.read().of.get(queue).is_some_and(|record| record.shown_as.as_deref() == Some(shown_as))
     }
 
     /// Returns whether this directory has ever listed the bridge, or one of its queues.
     pub(super) fn has_any_of(&self, directory: &str) -> bool {
         let ending = shown_as("", directory);
-        self.known().of.values().filter_map(|record| record.shown_as.as_ref()).any(|name| name.ends_with(&ending))
+        self.0
+            .known
+            .read()
+            .of
+            .values()
+            .filter_map(|record| record.shown_as.as_ref())
+            .any(|name| name.ends_with(&ending))
     }
 
     /// Records that a directory lists the bridge itself.
@@ -136,7 +143,7 @@ impl QueueIdRecords {
 
     /// Records a queue's current identifiers. Each belongs to one queue, so it is removed from any previous owner.
     pub(in crate::bridge::routes) fn learn(&self, queue: &str, shown: DirectoryQueueIds<'_>) {
-        let mut known = self.0.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.known.write();
         let RecordIndex { of, by_guid, by_private_id } = &mut *known;
         let is_news = of.get(queue).is_none_or(|record| {
             record.shown_as.as_deref() != Some(shown.shown_as)
@@ -167,7 +174,7 @@ impl QueueIdRecords {
 
     /// Removes a number from its queue, because a route has assigned it to another one.
     pub(super) fn release(&self, prefix: &str, id: u32) {
-        let mut known = self.known_mut();
+        let mut known = self.0.known.write();
         let Some(queue) = known.by_private_id.remove(&(prefix.to_owned(), id)) else { return };
         if let Some(record) = known.of.get_mut(&queue) {
             record.private_ids.retain(|known| *known != id);
@@ -181,7 +188,7 @@ impl QueueIdRecords {
     pub(in crate::bridge::routes) fn save(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut unsaved = Vec::new();
         if self.0.is_news.swap(false, Ordering::AcqRel) {
-            let known = self.known();
+            let known = self.0.known.read();
             let news = known.of.iter().filter(|(_, record)| !record.is_saved);
             unsaved.extend(news.map(|(queue, record)| (queue.clone(), record.to_bytes())));
         }
@@ -196,21 +203,13 @@ impl QueueIdRecords {
             if written.await.is_err() {
                 return records.0.is_news.store(true, Ordering::Release);
             }
-            let mut known = records.known_mut();
+            let mut known = records.0.known.write();
             for (queue, value) in unsaved {
                 if let Some(record) = known.of.get_mut(&queue) {
                     record.is_saved |= record.to_bytes() == value;
                 }
             }
         }
-    }
-
-    fn known(&self) -> RwLockReadGuard<'_, RecordIndex> {
-        self.0.known.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn known_mut(&self) -> RwLockWriteGuard<'_, RecordIndex> {
-        self.0.known.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -280,7 +279,7 @@ mod tests {
         }
         assert_eq!(records.queue_of_private_id("", 199).as_deref(), Some("orders"));
         assert_eq!(records.queue_of_private_id("", 100), None);
-        assert_eq!(records.known().by_private_id.len(), MAX_FORMER_IDS + 1);
+        assert_eq!(records.0.known.read().by_private_id.len(), MAX_FORMER_IDS + 1);
     }
 
     #[test]

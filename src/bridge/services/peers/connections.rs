@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use connector_api::{Fault, FaultKind};
 use futures_util::TryFutureExt;
 use msmq::Moment;
 use msmq::net::{Clock, PeerLocation, SessionChoice, SessionHandle, SessionPool, Unreachable};
 use msmq::wire::{FormatName, Guid};
+use parking_lot::Mutex;
 
 use super::locator::{LocateError, Locator, known_machine};
 use super::moves::SessionWatches;
@@ -48,7 +48,7 @@ impl Connections {
     pub(crate) async fn open(&self, key: &str, name: &FormatName) -> Result<SessionHandle, NoSession> {
         let note = |error: LocateError| {
             let reason = error.to_string();
-            self.unlocated().insert(key.to_owned(), error.into());
+            self.unlocated.lock().insert(key.to_owned(), error.into());
             reason
         };
         let reloads = self.locator.reloads();
@@ -93,7 +93,7 @@ impl Connections {
 
     /// Finds the fault behind an error of the pool.
     pub(crate) fn explain(&self, key: &str, Unreachable { reason, attempt, again_at }: Unreachable) -> NoSession {
-        let unlocated = self.unlocated().get(key).filter(|fault| fault.reveal().reason == reason).cloned();
+        let unlocated = self.unlocated.lock().get(key).filter(|fault| fault.reveal().reason == reason).cloned();
         let fault = unlocated.unwrap_or_else(|| {
             let Some((address, error)) = self.pool.connect_error(key) else {
                 let remedy = "check the machine, its Message Queuing service and TCP port 1801";
@@ -109,10 +109,6 @@ impl Connections {
             Fault::new(FaultKind::Machine, format!("cannot connect to {address}"), remedy)
         });
         NoSession { fault: fault.because(reason), attempt, again_at }
-    }
-
-    fn unlocated(&self) -> MutexGuard<'_, HashMap<String, Fault>> {
-        self.unlocated.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the GUID of the queue manager that answers at the addresses of the queue `name`. A session that it has

@@ -3,11 +3,11 @@
 //! The lookups run in tasks of their own, so a slow one delays neither the reload nor messages. One that fails proves
 //! nothing, so it is repeated while the connection stays.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use msmq::net::SessionHandle;
 use msmq::wire::FormatName;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -35,7 +35,7 @@ impl SessionWatches {
         session: &SessionHandle,
         reloads: watch::Receiver<()>,
     ) {
-        let mut watches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watches = self.0.lock();
         watches.retain(|it| it.session.is_open());
         if !watches.iter().any(|it| it.session.peer() == session.peer() && it.key == key) {
             let mut task = JoinSet::new();

@@ -5,13 +5,13 @@
 
 use std::collections::HashMap;
 use std::future::ready;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use msmq::Moment;
 use msmq::net::PeerLocation;
 use msmq::wire::{FormatName, Guid};
+use parking_lot::Mutex;
 
 use super::connections::Connections;
 
@@ -24,11 +24,7 @@ const MACHINES_AT_ONCE: usize = 16;
 #[derive(Debug, Default)]
 pub(crate) struct PulledGuids(Mutex<HashMap<String, (Option<Guid>, Moment)>>);
 
-impl PulledGuids {
-    fn locked(&self) -> MutexGuard<'_, HashMap<String, (Option<Guid>, Moment)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+impl PulledGuids {}
 
 impl Connections {
     /// Returns the GUID of the pulled machine with this section name, if it is configured and answers quickly.
@@ -59,12 +55,12 @@ impl Connections {
     }
 
     fn recent_answer(&self, name: &FormatName) -> Option<(Option<Guid>, Moment)> {
-        let answer = self.pulled_guids.locked().get(&self.locator.session_key(name)).copied();
+        let answer = self.pulled_guids.0.lock().get(&self.locator.session_key(name)).copied();
         answer.filter(|(_, at)| self.clock.now() < *at + LIFETIME)
     }
 
     fn remember(&self, name: &FormatName, guid: Option<Guid>) -> Option<Guid> {
-        let (key, now, mut answers) = (self.locator.session_key(name), self.clock.now(), self.pulled_guids.locked());
+        let (key, now, mut answers) = (self.locator.session_key(name), self.clock.now(), self.pulled_guids.0.lock());
         // A reload changes the keys.
         if answers.insert(key, (guid, now)).is_none() {
             answers.retain(|_, (_, at)| now < *at + LIFETIME);

@@ -1,11 +1,12 @@
 //! Reachability checks that a route makes on its destination before it consumes a message.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::Fault;
 use msmq::net::Peer;
 use msmq::wire::{FormatName, Guid};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::connections::Connections;
@@ -24,7 +25,7 @@ pub(crate) struct Machines(Arc<Mutex<Vec<Peer>>>);
 
 impl Machines {
     pub(crate) fn add(&self, peer: Peer) {
-        let mut peers = self.peers();
+        let mut peers = self.0.lock();
         peers.retain(|other| other.queue_manager != peer.queue_manager);
         if peers.len() == MAX_MACHINES {
             peers.remove(0);
@@ -33,15 +34,11 @@ impl Machines {
     }
 
     pub(crate) fn contains(&self, machine: Guid) -> bool {
-        self.peers().iter().any(|peer| peer.queue_manager == machine)
+        self.0.lock().iter().any(|peer| peer.queue_manager == machine)
     }
 
     pub(crate) fn latest(&self) -> Option<Peer> {
-        self.peers().last().copied()
-    }
-
-    fn peers(&self) -> MutexGuard<'_, Vec<Peer>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().last().copied()
     }
 }
 

@@ -3,12 +3,13 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
 use msmq::net::Peer;
 use msmq::wire::{FormatName, Guid};
+use parking_lot::Mutex;
 
 use super::locator::known_machine;
 use super::network::network;
@@ -95,7 +96,7 @@ impl ReturnAddresses {
         let is_first = before.is_none();
         let presence = before.unwrap_or_else(|| LatestSessionFlag(Arc::default()));
         let (machine, ip) = (peer.queue_manager, peer.address.ip().to_canonical());
-        let mut book = self.locked();
+        let mut book = self.book.lock();
         let known = book.remove(machine);
         let is_connected = known.as_ref().is_some_and(LastKnownAddress::is_connected);
         let (previous, stored) = known.map_or((None, None), |known| {
@@ -133,11 +134,7 @@ impl ReturnAddresses {
 
     /// Returns the address that a machine last sent from.
     pub(crate) fn ip_of(&self, machine: Guid) -> Option<IpAddr> {
-        self.locked().machines.peek(&machine).map(|known| known.ip)
-    }
-
-    fn locked(&self) -> MutexGuard<'_, AddressCache> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+        self.book.lock().machines.peek(&machine).map(|known| known.ip)
     }
 }
 

@@ -7,10 +7,11 @@ pub(crate) mod transmitter;
 mod undeliverable;
 mod write_budget;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use msmq::net::{Clock, Stop};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use self::sender::OutgoingSender;
@@ -55,22 +56,22 @@ impl SenderTasks {
     /// Starts a sender task for each queue that `opened` yields, until the context's `drain` signal.
     pub(crate) fn start(context: SenderContext, opened: OpenedQueues) -> Self {
         let tasks = Self::default();
-        tasks.locked().spawn(tasks.clone().dispatch(Arc::new(context), opened));
+        tasks.0.lock().spawn(tasks.clone().dispatch(Arc::new(context), opened));
         tasks
     }
 
     /// Waits for all tasks to end after the `drain` signal.
     pub(crate) async fn finished(&self) {
         // The dispatcher may start a last task while it is being awaited.
-        while !self.locked().is_empty() {
-            let mut tasks = std::mem::take(&mut *self.locked());
+        while !self.0.lock().is_empty() {
+            let mut tasks = std::mem::take(&mut *self.0.lock());
             while tasks.join_next().await.is_some() {}
         }
     }
 
     /// Aborts all tasks, as if the process were killed.
     pub(crate) fn abandon(&self) {
-        drop(std::mem::take(&mut *self.locked()));
+        drop(std::mem::take(&mut *self.0.lock()));
     }
 
     async fn dispatch(self, context: Arc<SenderContext>, mut opened: OpenedQueues) {
@@ -82,13 +83,9 @@ impl SenderTasks {
                 Some(queue) = opened.recv() => queue,
             };
             let sender = OutgoingSender::new(Arc::clone(&context), queue);
-            let mut tasks = self.locked();
+            let mut tasks = self.0.lock();
             while tasks.try_join_next().is_some() {}
             tasks.spawn(sender.run());
         }
-    }
-
-    fn locked(&self) -> MutexGuard<'_, JoinSet<()>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,10 +1,11 @@
 //! A bounded wait for the delivery of stored acknowledgment messages.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use msmq::net::Clock;
+use parking_lot::Mutex;
 
 use crate::store::{QueueId, Reader, Store};
 
@@ -32,12 +33,12 @@ impl DeliveryWait {
         if self.store.depth(queue).messages == 0 {
             return;
         }
-        let overdue = self.overdue().get(&queue).cloned();
+        let overdue = self.overdue.lock().get(&queue).cloned();
         if let Some(overdue) = overdue {
             if !overdue.is_delivered(&self.store, queue).await {
                 return;
             }
-            self.overdue().remove(&queue);
+            self.overdue.lock().remove(&queue);
         }
         let snapshot = PendingAckSnapshot::default();
         let delivered = async {
@@ -53,7 +54,7 @@ impl DeliveryWait {
     }
 
     fn mark_overdue(&self, queue: QueueId, snapshot: PendingAckSnapshot) {
-        let mut overdue = self.overdue();
+        let mut overdue = self.overdue.lock();
         overdue.retain(|queue, _| self.store.depth(*queue).messages > 0);
         if overdue.insert(queue, snapshot).is_none() {
             tracing::warn!(
@@ -63,10 +64,6 @@ impl DeliveryWait {
                  flow meanwhile"
             );
         }
-    }
-
-    fn overdue(&self) -> MutexGuard<'_, HashMap<QueueId, PendingAckSnapshot>> {
-        self.overdue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -79,7 +76,7 @@ impl PendingAckSnapshot {
     async fn is_delivered(&self, store: &Store, queue: QueueId) -> bool {
         let (reader, store) = (Arc::clone(&self.0), store.clone());
         let check = move || {
-            let mut reader = reader.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut reader = reader.lock();
             if reader.is_none() {
                 *reader = store.snapshot(queue).ok();
             }

@@ -2,12 +2,13 @@
 //! 3.1.7.17).
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use msmq::Moment;
 use msmq::net::{Clock, Peer, Stop};
 use msmq::sequence::{IncomingSequence, OrderAckSchedule, SequencePosition};
 use msmq::wire::{DirectField, Guid, QueueField, UserMessage};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::Notify;
 
@@ -119,7 +120,7 @@ impl OrderAcks {
             return;
         }
         let now = self.0.clock.now();
-        let mut due = self.locked();
+        let mut due = self.0.due.lock();
         let is_first = due.is_empty();
         let from = sequence.from;
         let entry = due.entry(key).or_insert_with(|| PendingOrderAck {
@@ -144,7 +145,7 @@ impl OrderAcks {
     /// Sends order acknowledgments when they are due, and all remaining ones when the bridge stops.
     pub(crate) async fn run(self, store: Store, acknowledger: Acknowledger, mut stop: Stop) {
         loop {
-            let next = self.locked().values().filter_map(|due| due.schedule.due()).min();
+            let next = self.0.due.lock().values().filter_map(|due| due.schedule.due()).min();
             tokio::select! {
                 () = self.0.changed.notified(), if next.is_none() => continue,
                 () = self.0.clock.sleep_until(next.unwrap_or_default()), if next.is_some() => {}
@@ -159,7 +160,7 @@ impl OrderAcks {
 
     fn send(&self, now: Option<Moment>, store: &Store, acknowledger: &Acknowledger) {
         let mut ready = Vec::new();
-        self.locked().retain(|key, due| {
+        self.0.due.lock().retain(|key, due| {
             let is_ready = now.is_none_or(|now| due.schedule.due().is_none_or(|at| at <= now));
             if is_ready {
                 ready.push((*key, *due));
@@ -177,9 +178,5 @@ impl OrderAcks {
                 ),
             });
         }
-    }
-
-    fn locked(&self) -> MutexGuard<'_, HashMap<SequenceKey, PendingOrderAck>> {
-        self.0.due.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

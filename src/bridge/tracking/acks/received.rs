@@ -1,12 +1,13 @@
 //! Checks the origin of an acknowledgment for a message that the bridge has sent, and finds its outgoing queue.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use msmq::net::{Clock, Peer, SettlementHandle};
 use msmq::sequence::SequenceNumbering;
 use msmq::wire::{MessageClass, UserMessage};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::arrival::ArrivalChecks;
@@ -155,13 +156,13 @@ impl AckReceiver {
 
     /// Waits up to `timeout` for pending acknowledgments to be stored. Peers resend those that are not.
     pub(crate) async fn finish(&self, timeout: Duration) {
-        let mut tasks = std::mem::take(&mut *self.tasks());
+        let mut tasks = std::mem::take(&mut *self.tasks.lock());
         let _ = tokio::time::timeout(timeout, async { while tasks.join_next().await.is_some() {} }).await;
     }
 
     /// Aborts all pending work.
     pub(crate) fn abandon(&self) {
-        drop(std::mem::take(&mut *self.tasks()));
+        drop(std::mem::take(&mut *self.tasks.lock()));
     }
 
     async fn is_address_of(&self, queue: &OutgoingQueue, peer: Peer) -> bool {
@@ -178,13 +179,9 @@ impl AckReceiver {
     }
 
     pub(super) fn spawn(&self, settling: impl Future<Output = ()> + Send + 'static) {
-        let mut tasks = self.tasks();
+        let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(settling);
-    }
-
-    fn tasks(&self) -> MutexGuard<'_, JoinSet<()>> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,10 +2,11 @@
 //! for messages of other bridges. Several routes can send to one queue, so each one that is interested gets them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use msmq::net::{Peer, SettlementHandle};
 use msmq::wire::{Guid, MessageClass, TxSequenceId};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::settlement::warn_if_negative;
@@ -41,7 +42,7 @@ pub(crate) struct Subscription(Takeovers, u64);
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        self.0.locked().remove(&self.1);
+        self.0.0.lock().remove(&self.1);
     }
 }
 
@@ -50,20 +51,20 @@ pub(crate) struct SharedVerdict(Option<Arc<Mutex<Option<SettlementHandle>>>>);
 
 impl SharedVerdict {
     pub(crate) fn settle(mut self) {
-        let last = self.0.take().and_then(Arc::into_inner).and_then(|verdict| verdict.into_inner().ok()?);
+        let last = self.0.take().and_then(Arc::into_inner).and_then(Mutex::into_inner);
         last.into_iter().for_each(SettlementHandle::rejected);
     }
 }
 
 impl Drop for SharedVerdict {
     fn drop(&mut self) {
-        drop(self.0.take().and_then(|verdict| verdict.lock().ok()?.take()));
+        drop(self.0.take().and_then(|verdict| verdict.lock().take()));
     }
 }
 
 impl Takeovers {
     pub(crate) fn subscribe(&self, machines: Machines, interest: Interest, to: mpsc::Sender<TakenAck>) -> Subscription {
-        let mut subscribers = self.locked();
+        let mut subscribers = self.0.lock();
         let number = subscribers.last_key_value().map_or(0, |(last, _)| last + 1);
         subscribers.insert(number, Subscriber { machines, interest, acknowledgments: to });
         Subscription(self.clone(), number)
@@ -71,7 +72,7 @@ impl Takeovers {
 
     /// Returns the handle, unless the acknowledgment is for another bridge and a route has taken it.
     pub(super) fn offer(&self, ack: Acknowledgment, peer: Peer, verdict: SettlementHandle) -> Option<SettlementHandle> {
-        let (subscribers, mut is_foreign, mut relays) = (self.locked(), false, Vec::new());
+        let (subscribers, mut is_foreign, mut relays) = (self.0.lock(), false, Vec::new());
         for subscriber in subscribers.values().filter(|it| it.machines.contains(peer.queue_manager)) {
             // A route that lags this far repeats its last message, and so gets another order acknowledgment.
             let pass_on = || drop(subscriber.acknowledgments.try_send((ack, None)));
@@ -100,9 +101,5 @@ impl Takeovers {
             Acknowledgment::Order { .. } | Acknowledgment::Final { .. } => return Some(verdict),
         }
         None
-    }
-
-    fn locked(&self) -> MutexGuard<'_, BTreeMap<u64, Subscriber>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -6,13 +6,14 @@ pub(crate) mod ledger;
 pub(crate) mod tracker;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use msmq::Moment;
 use msmq::net::Stop;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
 pub(crate) use self::fingerprint::{Attempt, DeliveryIdentity, Fingerprinter, Source};
@@ -69,7 +70,7 @@ impl Deliveries {
 
     /// Calls the tracker and carries out the resulting actions. Never waits for I/O.
     pub(crate) fn with<T>(&self, call: impl FnOnce(&mut DeliveryTracker, Moment) -> T) -> T {
-        let mut tracker = self.0.tracker.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tracker = self.0.tracker.lock();
         let result = call(&mut tracker, self.0.services.clock.now());
         // Under the lock, so that a channel can't close before a settlement that was decided earlier.
         while let Some(action) = tracker.poll() {
@@ -84,7 +85,7 @@ impl Deliveries {
                 }
                 Action::Wake => self.0.wake.send_replace(()),
                 Action::WakeConsumer(channel) => {
-                    let consumers = self.0.consumers.lock().unwrap_or_else(PoisonError::into_inner);
+                    let consumers = self.0.consumers.lock();
                     if let Some(consumer) = consumers.get(&channel).and_then(Weak::upgrade) {
                         consumer.notify_one();
                     }
@@ -113,7 +114,7 @@ impl Deliveries {
 
     /// Returns a signal that is notified on each [`Action::WakeConsumer`] for a channel.
     pub(crate) fn wakeups_of(&self, channel: ChannelId) -> Arc<Notify> {
-        let (signal, mut consumers) = (Arc::default(), self.0.consumers.lock().unwrap_or_else(PoisonError::into_inner));
+        let (signal, mut consumers) = (Arc::default(), self.0.consumers.lock());
         consumers.retain(|_, consumer| consumer.strong_count() > 0);
         consumers.insert(channel, Arc::downgrade(&signal));
         signal

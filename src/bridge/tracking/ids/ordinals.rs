@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use msmq::net::Clock;
 use msmq::wire::{Guid, MessageId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::store::{Store, StoreError};
@@ -119,7 +120,7 @@ impl MessageIdAllocator {
 
     /// Samples the clock, so that idle time is not mistaken for a gap.
     pub(crate) fn observe_clock(&self) {
-        if let Some(gaps) = &mut self.shared.state.lock().unwrap_or_else(PoisonError::into_inner).gaps {
+        if let Some(gaps) = &mut self.shared.state.lock().gaps {
             gaps.observe();
         }
     }
@@ -130,7 +131,7 @@ impl MessageIdAllocator {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        let mut state = self.shared.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.shared.state.lock();
         if let Some(gap) = state.gaps.as_mut().and_then(ClockGapDetector::take_gap) {
             // This block needs no reservation: after a crash, the elapsed time makes the next start skip it.
             let first = state.next().wrapping_add(ids_to_skip(gap));
@@ -144,7 +145,7 @@ impl MessageIdAllocator {
         let shared = Arc::clone(&self.shared);
         tokio::spawn(async move {
             let taken = shared.store.take_ordinals_from(from, BLOCK).await;
-            let mut state = shared.state.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = shared.state.lock();
             state.filling = false;
             match taken {
                 // A time gap made this block obsolete.

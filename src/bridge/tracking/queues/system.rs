@@ -1,11 +1,12 @@
 //! The system journal and the dead-letter queues, as used for outgoing messages.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use msmq::Moment;
 use msmq::net::Clock;
+use parking_lot::Mutex;
 
 use super::dead_letters::DeadLetters;
 use crate::bridge::services::Services;
@@ -100,7 +101,7 @@ impl SystemQueues {
     fn warn_queue_full(&self, queue: &'static str, outcome: &str, replay: Option<&str>) {
         const EVERY: Duration = Duration::from_mins(1);
         let now = self.clock.now();
-        let mut last_warning = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_warning = self.last_warning.lock();
         if last_warning.get(queue).is_none_or(|before| now.saturating_since(*before) >= EVERY) {
             last_warning.insert(queue, now);
             let remedy = if replay.is_some() { "replay, or export and purge," } else { "export and purge" };

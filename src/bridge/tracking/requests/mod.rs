@@ -8,11 +8,12 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use msmq::net::{Clock, Stop};
 use msmq::wire::{MessageClass, MessageId, UserMessage};
+use parking_lot::{Mutex, MutexGuard};
 
 use self::table::{Forgotten, Limits, RequestTable};
 use crate::bridge::tracking::ids::renumbering::renumber;
@@ -130,7 +131,7 @@ impl Requests {
     }
 
     fn table(&self) -> MutexGuard<'_, RequestTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -9,6 +9,10 @@ use super::{FrameworkHeaders, body_fields};
 use crate::bridge::routes::replies::endpoints::{BrokerNaming, Endpoints, MsmqEndpoint};
 use crate::config::Framework;
 use crate::config::names::queue_name::check_destination;
+use crate::text::abridged;
+
+/// The most characters of a name that a remedy repeats.
+const MAX_NAME: usize = 255;
 
 /// The header with the queue that a message failed in, where a retry is sent.
 const FAILED_QUEUE: &str = "NServiceBus.FailedQ";
@@ -116,10 +120,10 @@ impl AddressTranslator<'_> {
             Err(Untranslated::Needless) => return None,
             Err(_) if INFORMATIVE.contains(&field) => return None,
             Err(Untranslated::NoRouteToMsmq { queue, machine }) => {
-                format!("add a route with to.queue = '{}'", direct_name(shortened(queue), shortened(machine)))
+                format!("add a route with to.queue = '{}'", direct_name(&abridged(queue, MAX_NAME), &abridged(machine, MAX_NAME)))
             }
             Err(Untranslated::NoRouteToBroker(name)) => {
-                format!("add a route from 'private$\\{0}' that publishes to \"{0}\"", shortened(name))
+                format!("add a route from 'private$\\{0}' that publishes to \"{0}\"", abridged(name, MAX_NAME))
             }
             Err(Untranslated::UnknownKind) => {
                 "its queue is pulled, and MassTransit must be told whether it is transactional; write from.transactional in \
@@ -231,12 +235,6 @@ pub(super) fn format_name(address: &str) -> Option<FormatName> {
 fn direct_name(queue: &str, machine: &str) -> String {
     let protocol = if machine.parse::<IpAddr>().is_ok() { "TCP" } else { "OS" };
     format!("DIRECT={protocol}:{machine}\\private$\\{queue}")
-}
-
-/// Limits a sender's text for the log.
-fn shortened(name: &str) -> &str {
-    const LONGEST: usize = 255;
-    name.char_indices().nth(LONGEST).and_then(|(end, _)| name.get(..end)).unwrap_or(name)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use self::questions::{NOT_EXAMINED, QUESTIONS};
 use super::inspection::DecodeOptions;
 use super::packets::{Content, DecodedRange};
 use crate::commands::output::{CommandOutput, write_escaped};
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 /// Maximum number of distinct answers listed for one question, since a capture can have any number.
 const MOST_ANSWERS: usize = 200;

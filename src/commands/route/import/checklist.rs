@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::inventory::{Inventory, Queue};
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 #[derive(Serialize)]
 pub(super) struct ChecklistStep {

@@ -6,17 +6,14 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use crate::commands::files;
 use crate::config::reading::file_error::FileError;
-use crate::config::reading::files::read_bytes;
+use crate::config::reading::files::read_at_most;
 
 /// Why an inventory file is unusable. The messages are worded to follow the file's name.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum InventoryError {
     #[error(transparent)]
     Read(#[from] FileError),
-    #[error("is neither UTF-8 nor UTF-16; save it as UTF-8")]
-    Encoding,
     #[error("is not a file of inventory.ps1: {0}")]
     Content(#[from] serde_path_to_error::Error<serde_json::Error>),
     #[error("is not a file of inventory.ps1: {0}")]
@@ -87,7 +84,7 @@ pub(super) struct InventoryOutgoingQueue {
 impl Inventory {
     /// Reads an inventory file.
     pub(super) fn read(path: &Path) -> Result<Self, InventoryError> {
-        let text = files::text(&read_bytes(path, LARGEST)?).ok_or(InventoryError::Encoding)?;
+        let text = read_at_most(path, LARGEST)?;
         let mut json = serde_json::Deserializer::from_str(&text);
         let inventory = serde_path_to_error::deserialize(&mut json)?;
         json.end()?;

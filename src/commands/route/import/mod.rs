@@ -16,8 +16,8 @@ use self::inventory::{Inventory, Queue};
 use self::pull::MachineSection;
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::CommandOutput;
-use crate::config::reading::problem::Escaped;
 use crate::config::reading::public_file;
+use crate::text::Escaped;
 
 /// Arguments of `route import`.
 #[derive(Args, Clone, Debug)]

@@ -9,7 +9,7 @@ use super::inventory::{Inventory, Privacy, Queue};
 use super::route_file::{RouteFileError, RouteFileText, from_queue, slug};
 use crate::config::main_file::machines::queue::parse_path;
 use crate::config::names::machine_address::is_host_name;
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 /// The section `[machines.NAME]` that the routes need.
 #[derive(Serialize)]

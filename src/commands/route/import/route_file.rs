@@ -9,7 +9,7 @@ use super::inventory::{AccessEntry, Privacy, Queue};
 use crate::config::main_file::machines::queue::PulledQueueError;
 use crate::config::names::queue_name::{check_name, parse_local};
 use crate::config::names::queue_name_error::QueueNameError;
-use crate::config::reading::problem::Escaped;
+use crate::text::Escaped;
 
 /// Why a queue of the inventory can't have a route.
 #[derive(Debug, thiserror::Error)]

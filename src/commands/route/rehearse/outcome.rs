@@ -10,7 +10,7 @@ use crate::bridge::{
 use crate::commands::output::write_escaped;
 use crate::commands::pulling_route::RemoteTarget;
 use crate::config::names::queue_name::is_destination;
-use crate::telemetry::text::{counted, span};
+use crate::text::{counted, span};
 
 /// How many groups of a breakdown the text lists. The JSON has all.
 const GROUPS_SHOWN: usize = 10;

@@ -20,7 +20,7 @@ use crate::commands::config_file::FILE_NAME;
 use crate::commands::configuration::JsonArgs;
 use crate::commands::context::{CommandContext, Exit};
 use crate::commands::output::{CommandOutput, write_escaped};
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 /// `is_config_assumed` is set if the user has not chosen the configuration in `args`.
 pub(super) async fn run(

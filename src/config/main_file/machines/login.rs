@@ -7,8 +7,9 @@ use std::path::Path;
 use super::{Account, MachineLogin};
 use crate::config::main_file::directory::{Password, PasswordSource};
 use crate::config::reading::files::FileUse;
-use crate::config::reading::problem::{Escaped, Severity, breaks_lines, with_backslash};
+use crate::config::reading::problem::{Severity, with_backslash};
 use crate::config::reading::raw::Section;
+use crate::text::{Escaped, breaks_lines};
 
 /// The longest user principal name that Windows accepts at a login.
 const MAX_USER: usize = 256;

@@ -10,7 +10,7 @@ use crate::config::names::machine_address::is_host_name;
 use crate::config::names::queue_name;
 use crate::config::names::queue_name::is_with_domain;
 use crate::config::names::queue_name_error::QueueNameError;
-use crate::config::reading::problem::{Escaped, Quoted};
+use crate::text::{Escaped, Quoted};
 
 /// Why a text does not name a queue that can be pulled. The first `String` is the name as it was written.
 #[derive(Debug, thiserror::Error)]

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use super::{MAPPER_PORT, MachineConfig, MachineLogin, login};
 use crate::config::names::machine_address::{Host, MachineAddress, is_host_name};
-use crate::config::reading::problem::{Escaped, Quoted, Severity};
+use crate::config::reading::problem::Severity;
 use crate::config::reading::raw::{Context, Section};
+use crate::text::{Escaped, Quoted};
 
 /// The name is part of the queue's name in the store, and of every pulled message.
 const MAX_NAME: usize = 64;

@@ -9,8 +9,8 @@ use super::require_form;
 use crate::config::reading::file_error::why;
 use crate::config::reading::files;
 use crate::config::reading::files::FileUse;
-use crate::config::reading::problem::Escaped;
 use crate::config::reading::raw::Section;
+use crate::text::Escaped;
 
 const MAX_FILE_SIZE: u64 = 4 << 20;
 const MAX_FOLDER_SIZE: usize = 32 << 20;

@@ -1,7 +1,9 @@
 //! A record of the steps of remote reads, for a problem report.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::RemoteError;
 use super::error::Step;
@@ -50,11 +52,11 @@ pub struct TracedStep {
 impl RemoteTrace {
     /// Returns the steps that were kept, oldest first.
     pub fn steps(&self) -> Vec<TracedStep> {
-        self.locked().kept.iter().cloned().collect()
+        self.0.lock().kept.iter().cloned().collect()
     }
 
     fn begin(&self, step: Step, port: u16, opnum: Option<u16>) -> StepRecorder {
-        let mut steps = self.locked();
+        let mut steps = self.0.lock();
         steps.count += 1;
         if steps.kept.len() == 2 * KEPT_AT_EACH_END {
             steps.kept.remove(KEPT_AT_EACH_END);
@@ -72,10 +74,6 @@ impl RemoteTrace {
             is_finished: false,
         });
         StepRecorder(Some((self.clone(), number)))
-    }
-
-    fn locked(&self) -> MutexGuard<'_, Steps> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -124,7 +122,7 @@ impl StepRecorder {
 
     fn update(&self, change: impl FnOnce(&mut TracedStep)) {
         if let Some((trace, number)) = &self.0
-            && let Some(step) = trace.locked().kept.iter_mut().rfind(|step| step.number == *number)
+            && let Some(step) = trace.0.lock().kept.iter_mut().rfind(|step| step.number == *number)
         {
             change(step);
         }

@@ -7,10 +7,8 @@ use msmq::net::SessionCounts;
 use msmq::wire::MessageClass;
 
 use super::*;
-use crate::bridge::{
-    BridgeMetrics, ConnectorStatus, DirectoryStatus, KeyCacheStatus, OutgoingStatus, QueueMetrics, ReturnRouteStatus,
-    SessionStatus,
-};
+use crate::bridge::operator::status::report::{BridgeMetrics, QueueMetrics, ReturnRouteStatus};
+use crate::bridge::{ConnectorStatus, DirectoryStatus, KeyCacheStatus, OutgoingStatus, SessionStatus};
 use crate::directory::cached::CacheCounts;
 use crate::store::{StoreCondition, VolumeSpace};
 use crate::telemetry::{LatencyReading, OutwardReading, Refusal, RouteReading, SkewReading};

@@ -18,7 +18,7 @@ use crate::bridge::services::stored_packet::StoredPacket;
 use crate::bridge::tracking::queues::outgoing::NO_CALLED_ADDRESS;
 use crate::config::names::queue_name::is_same_name;
 use crate::store::{Change, Requeue, StoredMessage};
-use crate::telemetry::text::shell_quoted;
+use crate::text::shell_quoted;
 
 impl QueueAdmin {
     pub(in crate::bridge::operator::queue_admin) async fn plan_replay(

@@ -18,9 +18,9 @@ use crate::bridge::services::disk_watch::{DISK_HUNG, HUNG_AFTER};
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tracking::queues::outgoing::state::OutgoingState;
 use crate::store::StoreError;
-use crate::telemetry::text::{counted, span, without_numbers};
 use crate::telemetry::warnings::RESTORE_STATE;
 use crate::telemetry::{LostState, ReloadFailure};
+use crate::text::{counted, span, without_numbers};
 
 /// When a destination that reports its failure counts as stalled. The alert `MqbridgeDestinationStalled` has the same
 /// threshold.

@@ -2,7 +2,8 @@
 //! knows their routes and causes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::observations::Observations;
 use super::{Audience, Problem};
@@ -10,7 +11,7 @@ use crate::bridge::operator::queue_admin::{FailureGroup, QueueKind};
 use crate::bridge::operator::status::BridgeView;
 use crate::bridge::operator::status::report::QueueStatus;
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 pub(super) const KINDS: [&str; 3] = ["refused-kept", "set-aside", "dead-letters"];
 
@@ -54,7 +55,7 @@ fn unexplained<'a>(kind: &'a str, seen: &'a Observations) -> impl Iterator<Item 
 impl BridgeView {
     /// Returns the routes and reasons of the unexplained messages, by queue.
     pub(super) fn kept_causes(&self, seen: &Observations) -> BTreeMap<String, Vec<FailureGroup>> {
-        let mut cache = self.kept_causes.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.kept_causes.0.lock();
         let mut before = std::mem::take(&mut *cache);
         for (queue, unexplained) in KINDS.iter().flat_map(|kind| unexplained(kind, seen).take(MAX_QUEUES)) {
             let version = QueueVersion { unexplained, bytes: queue.bytes, reloads: self.services.counters.reloads().0 };

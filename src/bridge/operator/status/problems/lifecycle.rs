@@ -6,7 +6,7 @@ use std::time::Duration;
 use msmq::Moment;
 
 use super::Problem;
-use crate::telemetry::text::without_numbers;
+use crate::text::without_numbers;
 
 /// A problem opens once it has lasted this long, so that a reconnect or a reload opens none.
 const OPEN_AFTER: Duration = Duration::from_secs(1);

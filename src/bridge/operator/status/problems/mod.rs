@@ -18,8 +18,6 @@ mod stalls;
 mod tests;
 mod turned_away;
 
-use std::sync::PoisonError;
-
 use msmq::Moment;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +25,7 @@ use super::BridgeView;
 use super::refusals::RecentRefusal;
 use crate::bridge::encryption::key_use::KeyUse;
 pub use crate::bridge::routes::redaction::Audience;
-use crate::config::reading::problem::Escaped;
+use crate::text::Escaped;
 
 /// A problem that needs an operator's attention. Its texts are single lines without control characters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,7 +105,7 @@ impl BridgeView {
 
     /// Returns the kinds of refusal that occurred in the last hour, latest first.
     pub(crate) fn recent_refusals(&self) -> Vec<RecentRefusal> {
-        let mut times = self.refusal_times.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut times = self.refusal_times.lock();
         times.sample(self.clock.now(), self.services.counters.refusals())
     }
 }

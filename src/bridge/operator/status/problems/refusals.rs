@@ -8,7 +8,7 @@ use crate::bridge::operator::status::BridgeView;
 use crate::bridge::operator::status::refusals::RECENT;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::telemetry::refusal_causes::{Dependency, EXPIRED, RefusalGroup};
-use crate::telemetry::text::{counted, span};
+use crate::text::{counted, span};
 
 impl BridgeView {
     /// Returns the refusals that need attention, the latest first.

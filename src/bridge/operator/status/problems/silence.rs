@@ -7,7 +7,7 @@ use super::Problem;
 use super::observations::Observations;
 use crate::bridge::services::queue_names::FINAL_PREFIX;
 use crate::bridge::tracking::queues::outgoing::status::Silence;
-use crate::telemetry::text::{counted, span};
+use crate::text::{counted, span};
 
 /// Windows answers at once, but may have to connect first.
 const THRESHOLD: Duration = Duration::from_secs(30);

@@ -12,7 +12,7 @@ use crate::bridge::operator::status::refusals::RECENT;
 use crate::bridge::operator::status::route_health::Obstacle;
 use crate::bridge::routes::dependency::Dependency;
 use crate::telemetry::refusal_causes::explain_refusal;
-use crate::telemetry::text::counted;
+use crate::text::counted;
 
 /// The attempts, and the time that they span, after which a machine is reported.
 const PERSISTENCE: (u32, Duration) = (3, Duration::from_mins(1));

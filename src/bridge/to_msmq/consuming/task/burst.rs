@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Sleep;
 
@@ -78,10 +79,10 @@ impl<'a> Burst<'a> {
     }
 
     pub(super) async fn add(&self, message: PreparedMessage<Packet>) {
-        if self.gathered().messages.is_empty() {
+        if self.gathered.lock().messages.is_empty() {
             self.task.services.store.ready().await;
         }
-        let mut gathered = self.gathered();
+        let mut gathered = self.gathered.lock();
         gathered.bytes += message.bytes;
         gathered.messages.push(message);
         let count = gathered.messages.len();
@@ -92,17 +93,17 @@ impl<'a> Burst<'a> {
 
     /// Stores messages that have failed. Nothing else may be in the burst or in the store's queue.
     pub(super) async fn retry(&self, messages: Vec<PreparedMessage<Packet>>) {
-        *self.gathered() = Gathered { is_retry: true, ..Gathered::default() };
+        *self.gathered.lock() = Gathered { is_retry: true, ..Gathered::default() };
         for message in messages {
             self.add(message).await;
         }
-        let mut gathered = self.gathered();
+        let mut gathered = self.gathered.lock();
         self.submit(&mut gathered);
         gathered.is_retry = false;
     }
 
     fn on_wait(&self, context: &mut Context<'_>) {
-        let mut gathered = self.gathered();
+        let mut gathered = self.gathered.lock();
         if gathered.messages.is_empty() {
             return;
         }
@@ -192,9 +193,5 @@ impl<'a> Burst<'a> {
                 let _ = complete.send(completion);
             }
         }
-    }
-
-    fn gathered(&self) -> MutexGuard<'_, Gathered> {
-        self.gathered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,10 +3,10 @@
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv6Addr};
 use std::num::NonZeroUsize;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
 use msmq::wire::FormatName;
+use parking_lot::Mutex;
 
 use crate::bridge::services::peers::network::network;
 
@@ -31,14 +31,10 @@ impl AckRequesters {
     /// Records that a message from `address` requests acknowledgments to `queue`.
     pub(super) fn note(&self, queue: &FormatName, address: IpAddr) {
         let key = self.hashes.hash_one(queue);
-        self.locked().put(key, network(address));
+        self.by_queue.lock().put(key, network(address));
     }
 
     pub(super) fn of(&self, queue: &FormatName) -> IpAddr {
-        self.locked().peek(&self.hashes.hash_one(queue)).copied().unwrap_or(FORGOTTEN)
-    }
-
-    fn locked(&self) -> MutexGuard<'_, LruCache<u64, IpAddr>> {
-        self.by_queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_queue.lock().peek(&self.hashes.hash_one(queue)).copied().unwrap_or(FORGOTTEN)
     }
 }

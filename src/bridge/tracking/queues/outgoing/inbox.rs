@@ -1,7 +1,5 @@
 //! Acknowledgments that wait to be applied to an outgoing queue.
 
-use std::sync::{MutexGuard, PoisonError};
-
 use msmq::net::{Peer, SettlementHandle};
 use msmq::wire::{
     FinalAckBody, FormatName, MessageClass, MessageId, OrderAckBody, TxSequenceId, UserKind, UserMessage,
@@ -90,7 +88,7 @@ pub(crate) type PendingAcks = Option<Vec<(PendingAck, Peer, Verdict)>>;
 impl OutgoingQueue {
     /// Returns whether the caller has to process the inbox.
     pub(crate) fn enqueue(&self, acknowledgment: PendingAck, peer: Peer, verdict: Verdict) -> bool {
-        let mut inbox = self.inbox();
+        let mut inbox = self.inbox.lock();
         let was_idle = inbox.is_none();
         inbox.get_or_insert_default().push((acknowledgment, peer, verdict));
         was_idle
@@ -98,16 +96,12 @@ impl OutgoingQueue {
 
     /// Takes all waiting acknowledgments. Returns `None`, and marks the inbox as idle, if there are none.
     pub(crate) fn next_batch(&self) -> PendingAcks {
-        let mut inbox = self.inbox();
+        let mut inbox = self.inbox.lock();
         inbox.take().filter(|batch| !batch.is_empty()).inspect(|_| *inbox = Some(Vec::new()))
     }
 
     /// Whether acknowledgments have arrived whose messages may still be in the queue.
     pub(crate) fn is_settling(&self) -> bool {
-        self.inbox().is_some()
-    }
-
-    fn inbox(&self) -> MutexGuard<'_, PendingAcks> {
-        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inbox.lock().is_some()
     }
 }

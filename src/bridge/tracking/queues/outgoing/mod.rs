@@ -11,12 +11,13 @@ pub(crate) mod status;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use msmq::Moment;
 use msmq::sequence::SequenceNumbering;
 use msmq::wire::{FormatName, Guid, TransactionHeader, UserMessage};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use self::ack_requesters::AckRequesters;
@@ -160,7 +161,7 @@ impl OutgoingQueues {
     /// # Errors
     /// Fails if the destination is invalid or local, a limit is reached, or the store fails.
     pub(crate) fn queue(&self, name: &FormatName, purpose: QueuePurpose) -> Result<QueueId, OutgoingQueueError> {
-        if let Some(queue) = self.locked().by_name.get(&DestinationKey::of(name)) {
+        if let Some(queue) = self.0.queues.lock().by_name.get(&DestinationKey::of(name)) {
             queue.note_use(self.0.services.clock.now());
             return Ok(queue.id);
         }
@@ -184,7 +185,7 @@ impl OutgoingQueues {
         name: &FormatName,
         retention: Option<Retention>,
     ) -> Result<QueueId, OutgoingQueueError> {
-        if let Some(queue) = self.locked().by_name.get(&DestinationKey::of(name))
+        if let Some(queue) = self.0.queues.lock().by_name.get(&DestinationKey::of(name))
             && (retention.is_none() || queue.sent_queue.get().is_some())
         {
             retention.inspect(|retention| retention.apply_to(queue));
@@ -218,7 +219,7 @@ impl OutgoingQueues {
     /// Checks the limits for a new queue, and returns the peer that it counts against, if any. A peer may not hold more
     /// queues than remain free, so that other peers can always get one.
     fn place(&self, name: &FormatName, purpose: QueuePurpose) -> Result<Option<IpAddr>, OutgoingQueueError> {
-        let queues = self.locked();
+        let queues = self.0.queues.lock();
         let alike = || queues.by_name.values().filter(|queue| is_order_queue(&queue.name) == is_order_queue(name));
         let (there_are, most) = match purpose {
             QueuePurpose::Messages => (queues.by_name.len(), MAX_QUEUES),
@@ -281,11 +282,11 @@ impl OutgoingQueues {
     }
 
     pub(crate) fn by_number(&self, number: u32) -> Option<Arc<OutgoingQueue>> {
-        self.locked().by_number.get(&number).cloned()
+        self.0.queues.lock().by_number.get(&number).cloned()
     }
 
     fn enter(&self, name: FormatName, id: QueueId, sent_queue: Option<QueueId>, requester: Option<IpAddr>) {
-        let mut queues = self.locked();
+        let mut queues = self.0.queues.lock();
         let QueueIndex { by_name, by_number } = &mut *queues;
         by_name.entry(DestinationKey::of(&name)).or_insert_with(|| {
             let numbering = SequenceNumbering::new(self.0.epochs.latest(), id.number());
@@ -348,7 +349,7 @@ impl OutgoingQueues {
     /// Unregisters the queue if it is still idle, and returns whether the store may delete it. A later request
     /// recreates it after that deletion. Called again if the disk write fails.
     fn forget_idle(&self, queue: &Arc<OutgoingQueue>, now: Moment) -> bool {
-        let mut queues = self.locked();
+        let mut queues = self.0.queues.lock();
         match queues.by_number.get(&queue.id.number()) {
             Some(current) if Arc::ptr_eq(current, queue) => {
                 let is_idle = queue.idle_from() <= now && queue.holders.load(Ordering::SeqCst) == 0;
@@ -375,7 +376,7 @@ impl OutgoingQueues {
     /// and samples stalls. Called every second. Thousands of queues take turns.
     pub(crate) fn probe(&self) {
         let due: Vec<_> = {
-            let queues = &self.locked().by_number;
+            let queues = &self.0.queues.lock().by_number;
             let turns = queues.len().div_ceil(PROBES_PER_SECOND).max(1) as u64;
             let second = self.0.services.clock.now().since_start().as_secs();
             let due = queues.iter().filter(|(number, _)| u64::from(**number) % turns == second % turns);
@@ -405,26 +406,22 @@ impl OutgoingQueues {
     }
 
     pub(crate) fn by_name(&self, name: &FormatName) -> Option<Arc<OutgoingQueue>> {
-        self.locked().by_name.get(&DestinationKey::of(name)).cloned()
+        self.0.queues.lock().by_name.get(&DestinationKey::of(name)).cloned()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<OutgoingQueue>> {
-        self.locked().by_name.values().cloned().collect()
+        self.0.queues.lock().by_name.values().cloned().collect()
     }
 
     /// Returns the queues that keep sent messages. Those for acknowledgments never do.
     pub(crate) fn with_sent_queue(&self) -> Vec<Arc<OutgoingQueue>> {
-        self.locked().by_name.values().filter(|queue| queue.sent_queue.get().is_some()).cloned().collect()
-    }
-
-    fn locked(&self) -> MutexGuard<'_, QueueIndex> {
-        self.0.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.queues.lock().by_name.values().filter(|queue| queue.sent_queue.get().is_some()).cloned().collect()
     }
 }
 
 impl fmt::Debug for OutgoingQueues {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OutgoingQueues").field("queues", &self.locked().by_name.len()).finish_non_exhaustive()
+        f.debug_struct("OutgoingQueues").field("queues", &self.0.queues.lock().by_name.len()).finish_non_exhaustive()
     }
 }
 

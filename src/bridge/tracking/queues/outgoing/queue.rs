@@ -2,13 +2,14 @@
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use msmq::Moment;
 use msmq::net::{Peer, SessionHandle};
 use msmq::sequence::{OutgoingSequence, SequenceNumbering};
 use msmq::wire::{FormatName, Guid, MessageId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::copies::Copies;
@@ -117,28 +118,28 @@ impl OutgoingQueue {
 
     /// Why undeliverable messages can't leave this queue or its `sent_queue`, while there are any.
     pub(crate) fn stranded_by(&self) -> MutexGuard<'_, Option<StoreError>> {
-        self.stranded_by.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stranded_by.lock()
     }
 
     pub(crate) fn copies(&self) -> MutexGuard<'_, Copies> {
-        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
+        self.copies.lock()
     }
 
     pub(crate) fn note_use(&self, now: Moment) {
-        *self.last_used.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *self.last_used.lock() = now;
     }
 
     /// Returns when the queue becomes idle if it is not used before then.
     pub(crate) fn idle_from(&self) -> Moment {
-        *self.last_used.lock().unwrap_or_else(PoisonError::into_inner) + IDLE
+        *self.last_used.lock() + IDLE
     }
 
     pub(crate) fn recipient(&self) -> MutexGuard<'_, Option<Peer>> {
-        self.recipient.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recipient.lock()
     }
 
     pub(crate) fn session_handle(&self) -> MutexGuard<'_, CurrentSession> {
-        self.current_session.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current_session.lock()
     }
 
     pub(crate) fn log_sent(&self, message: MessageId, peer: Peer, elapsed: Duration) {
@@ -150,7 +151,7 @@ impl OutgoingQueue {
 
     pub(crate) fn sequence(&self) -> MutexGuard<'_, OutgoingSequence> {
         // Poisoning is harmless, because each change is a single step.
-        self.sequence.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sequence.lock()
     }
 }
 

@@ -3,7 +3,6 @@
 //! The counters are sampled, so sending a message costs nothing more. The session's state is not consulted: a machine can
 //! acknowledge a session and still ignore every transactional message in it.
 
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -84,7 +83,7 @@ impl OutgoingQueues {
         // Stranded messages are a problem of their own, and no acknowledgment is due for them.
         let has_only_stranded = is_stranded && !waits_for_tracker && !queue.is_awaiting_destination();
         // The counters are read under the lock, so that concurrent samples apply in order.
-        let mut timer = queue.stall.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut timer = queue.stall.lock();
         let counts = StallSample {
             waiting: if has_only_stranded { 0 } else { self.0.services.store.depth(queue.id).messages },
             acknowledged: queue.sent.load(Ordering::Relaxed),

@@ -1,10 +1,10 @@
 //! Tracks and logs the connection state of an outgoing queue.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use connector_api::Fault;
 use msmq::net::Peer;
+use parking_lot::Mutex;
 
 /// The connection state of an outgoing queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,16 +65,16 @@ impl State {
     }
 
     pub(crate) fn is_failing(&self) -> bool {
-        matches!(*self.now.lock().unwrap_or_else(PoisonError::into_inner), OutgoingState::Failing { .. })
+        matches!(*self.now.lock(), OutgoingState::Failing { .. })
     }
 
     pub(crate) fn get(&self) -> OutgoingState {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.now.lock().clone()
     }
 
     /// Sets the state to `Waiting`. A failing queue stays `Failing` until a message is acknowledged.
     pub(crate) fn waits(&self) {
-        let mut state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.now.lock();
         if !matches!(*state, OutgoingState::Failing { .. }) {
             *state = OutgoingState::Waiting;
         }
@@ -82,7 +82,7 @@ impl State {
 
     /// Records that messages were sent on an open session.
     pub(crate) fn sends(&self) {
-        let mut state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.now.lock();
         if *state == OutgoingState::Idle {
             *state = OutgoingState::Connected;
         }
@@ -105,15 +105,15 @@ impl State {
     }
 
     pub(crate) fn last_fault(&self) -> Option<Fault> {
-        self.fault.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.fault.lock().clone()
     }
 
     pub(crate) fn fails(&self, fault: &Fault, now: u64, attempt: u32) {
         self.hung_up();
-        *self.fault.lock().unwrap_or_else(PoisonError::into_inner) = Some(fault.clone());
+        *self.fault.lock() = Some(fault.clone());
         // The status page shows the state.
         let reason = &fault.redacted().reason;
-        let mut state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.now.lock();
         let (since, is_news) = match &*state {
             OutgoingState::Failing { reason: old, since, .. } => (*since, old != reason),
             _ => (now, true),
@@ -135,6 +135,6 @@ impl State {
     }
 
     fn set(&self, state: OutgoingState) {
-        *self.now.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        *self.now.lock() = state;
     }
 }
