@@ -110,9 +110,9 @@ impl Config {
     /// Returns the queues that all routes of a connector create.
     pub(crate) fn topology(&self, connector: &str) -> Vec<QueueDeclaration> {
         let from_msmq = self.routes.iter().filter(|route| route.to.connector == connector);
-        let from_msmq = from_msmq.filter_map(|route| route.declarations());
+        let from_msmq = from_msmq.filter_map(Route::declarations);
         let to_msmq = self.return_routes.iter().filter(|route| route.from.connector == connector);
-        let to_msmq = to_msmq.filter_map(|route| route.declarations());
+        let to_msmq = to_msmq.filter_map(ReturnRoute::declarations);
         from_msmq.chain(to_msmq).flatten().collect()
     }
 }

@@ -246,7 +246,7 @@ impl LoadedConfig {
             // Every connector is made, as at a start, so that the reload fails whenever a start would.
             match super::connectors::make(name, definition) {
                 Ok(connector) => {
-                    connectors.extend(in_force.must_reconnect(&next, name).then(|| (name.clone(), connector)))
+                    connectors.extend(in_force.must_reconnect(&next, name).then(|| (name.clone(), connector)));
                 }
                 Err(why) => found.push(fault(&next.config, &format!("connectors.{name}"), why.to_string())),
             }

@@ -17,14 +17,14 @@ const ADAPTERS: [&str; 15] = [
     "connectors/amqp10/src/receiver.rs",
     "connectors/amqp10/src/receiver/sessions.rs",
     // The errors of the TOML parser and of redb.
-    "src/config/raw.rs",
+    "src/config/reading/raw.rs",
     "src/store/engine_errors.rs",
     // The answers of a bridge of an older version.
-    "src/admin/socket.rs",
+    "src/admin/client.rs",
     // These search for no wording of ours: for an operator's words, a label, numbers, and the name of a queue.
     "src/bridge/operator/queue_admin/filter.rs",
     "src/bridge/operator/queue_admin/set_aside.rs",
-    "src/telemetry/text.rs",
+    "src/text.rs",
     "connectors/api/src/conformance/inlets.rs",
 ];
 

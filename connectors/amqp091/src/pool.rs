@@ -120,7 +120,7 @@ impl ConnectionPool {
                 link
             } else {
                 if !is_refused {
-                    self.hold_up(route, self.no_further_connection(number, &supervised.present_status()));
+                    self.hold_up(route, Self::no_further_connection(number, &supervised.present_status()));
                 }
                 number = 0;
                 continue;
@@ -218,7 +218,7 @@ impl ConnectionPool {
     }
 
     /// Returns the fault to report when `full` connections have no free channel and the next one is not up.
-    fn no_further_connection(&self, full: usize, next: &Status) -> Fault {
+    fn no_further_connection(full: usize, next: &Status) -> Fault {
         let cause = format!(
             "all channels of {full} connection(s) to the broker are in use, and an additional connection could not \
              be opened"

@@ -43,8 +43,7 @@ fn by_schema() {
     let line = "<Line><Count>2</Count><Price>3.50</Price></Line>";
     let orders =
         SIZES.map(|size| format!("<Order><Id>7</Id><Lines>{}</Lines></Order>", line.repeat(size / line.len())));
-    let mut stable = ReadOptions::default();
-    stable.shape = JsonShape::Stable;
+    let mut stable = ReadOptions { shape: JsonShape::Stable, ..ReadOptions::default() };
     stable.lists.add("Lines/Line").unwrap();
     let mut lists = WriteOptions::new(WriteFormat::Xml);
     lists.lists = stable.lists.clone();

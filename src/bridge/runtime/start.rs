@@ -77,24 +77,14 @@ const ACK_TIMEOUT: Duration = Duration::from_secs(20);
 impl Bridge {
     /// Opens the ports and starts the routes.
     pub async fn start(parts: BridgeParts) -> Result<Self, StartError> {
-        let BridgeParts {
-            config,
-            guid,
-            store,
-            connectors,
-            session_limits,
-            keyring,
-            credentials,
-            directory,
-            clock,
-            chance,
-        } = parts;
+        let BridgeParts { config, guid, store, connectors, keyring, credentials, directory, clock, .. } = parts;
         check_connectors(&config, &connectors)?;
         let decryptor = BodyDecryptor::from_config(&config, keyring, clock);
-        let services = Arc::new(services(store, &config, clock, chance, &decryptor)?);
+        let services = Arc::new(services(store, &config, clock, parts.chance, &decryptor)?);
         let routing = RoutingLayer::build(&services, &config, guid, directory.clone(), decryptor, credentials).await?;
         let (manager, switches) = (&config.queue_manager, StopSignals::new());
-        let (ports, sessions, mut background) = (Ports::open(manager)?, Sessions::new(session_limits), JoinSet::new());
+        let (ports, mut background) = (Ports::open(manager)?, JoinSet::new());
+        let sessions = Sessions::new(parts.session_limits);
         let (queues, opened) = QueueLayer::open(&services, &config, guid, &routing, &switches, &mut background).await?;
         let (stop, drain) = (&switches.close.1, &switches.drain.1);
 
@@ -163,7 +153,7 @@ impl Bridge {
         let return_routes = config.return_routes.iter().map(|route| Arc::new(ReturnEntry::new(route.clone(), &[])));
         operations.run(ActiveRoutes::new(routes.now(), return_routes.collect(), connectors, &config))?;
         let (settings, name, shared) = (link_settings(manager, guid), manager.name.clone(), operations.clone());
-        let listener = ListenerContext { clock, settings, reception: Arc::clone(&reception), sessions };
+        let listener = ListenerContext { clock, settings, reception, sessions };
         let net = ports.serve(listener, active_routes, stop);
         let reloader =
             Reloader::new(reload::Inner { name, route_services, locator, operations: shared, routes, admission });

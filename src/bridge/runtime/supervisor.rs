@@ -234,7 +234,7 @@ impl RouteSupervisor {
     fn forward(&self, entry: &Arc<RouteEntry>, connector: Arc<dyn Connector>, stop: Stop) -> BoxFuture<'static, bool> {
         let RouteDependencies { services, locator, queue_opener, retry_interval, drain, shutdown_timeout, .. } =
             &self.0.dependencies;
-        let puller = entry.config.from.pull.as_ref().cloned().map(|source| Puller {
+        let puller = entry.config.from.pull.clone().map(|source| Puller {
             route: Arc::clone(entry),
             source,
             services: Arc::clone(services),

@@ -211,7 +211,7 @@ fn preamble(folder: &Path) -> String {
         return String::new();
     }
     let dot = if folder.to_string_lossy().starts_with('-') { "./" } else { "" };
-    format!("In each terminal:\n  cd {dot}{}\n", Escaped(&shell_quoted(&folder.to_string_lossy())).to_string())
+    format!("In each terminal:\n  cd {dot}{}\n", Escaped(&shell_quoted(&folder.to_string_lossy())))
 }
 
 /// Points each `mqbridge send` at the address of `--listen`.

@@ -151,7 +151,7 @@ fn binding_key(pattern: &str) -> String {
 }
 
 /// Returns a warning for each route whose declared queue would also get the messages of another route.
-pub(in crate::config) fn shared_bindings<'a>(routes: &'a [Route]) -> Vec<(&'a str, String)> {
+pub(in crate::config) fn shared_bindings(routes: &[Route]) -> Vec<(&str, String)> {
     let declaring = routes.iter().filter(|route| route.declare);
     let mut by_exchange = HashMap::<_, Vec<_>>::new();
     for route in declaring.filter(|route| !route.to.exchange.is_empty()) {

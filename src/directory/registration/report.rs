@@ -163,7 +163,7 @@ pub(crate) fn signed_messages(config: &Config, found: &ExistingObjects) -> Vec<F
         };
         Finding { is_good: next.is_none(), text: format!("accept the sender of route {route}: {answer}"), next }
     };
-    config.return_routes.iter().filter(|route| route.signs()).map(|route| finding(route)).collect()
+    config.return_routes.iter().filter(|route| route.signs()).map(finding).collect()
 }
 
 /// Advises a new password only for an account that has none, because it takes a joined machine out of its domain.

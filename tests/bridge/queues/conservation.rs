@@ -65,7 +65,7 @@ impl QueueModel {
             }
             OperatorAction::Move { from, to, limit, only_even } => {
                 let conditions = if only_even { vec!["label=even".parse().unwrap()] } else { Vec::new() };
-                let order = MoveRequest { limit, conditions, ..between(QUEUES[from], QUEUES[to]) };
+                let order = MoveRequest { conditions, limit, ..between(QUEUES[from], QUEUES[to]) };
                 if !self.queues.contains_key(&from) || from == to {
                     assert!(running.order(order).await.is_err());
                     return running;

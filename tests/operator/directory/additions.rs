@@ -7,7 +7,6 @@ use mqbridge::internals::directory::digest;
 
 use super::commands::{configured, run};
 use super::{ALICE, DirectoryFolder, KEY_PEM, ORDERS, WIN01, certificate};
-use crate::harness::lookups::UserLookups;
 
 fn text(setup: &DirectoryFolder) -> String {
     fs::read_to_string(setup.file()).unwrap()

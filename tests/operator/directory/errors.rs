@@ -1,7 +1,6 @@
 //! All errors in a directory file are reported together, with line, key and remedy.
 
 use super::{ALICE, DirectoryFolder, ORDERS, WIN01, wrong};
-use crate::harness::lookups::UserLookups;
 
 #[test]
 fn an_empty_file_and_minimal_entries_are_valid() {

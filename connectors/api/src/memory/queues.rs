@@ -295,7 +295,7 @@ impl Inlet for MemoryInlet {
                 match self.try_receive() {
                     Ok(Some(delivery)) => return Ok(delivery),
                     Ok(None) => {}
-                    Err(reason) => return Err(self.fail(reason)),
+                    Err(reason) => return Err(self.fail(&reason)),
                 }
                 tokio::select! {
                     _ = changes.changed() => {}
@@ -368,12 +368,12 @@ impl MemoryInlet {
         }))
     }
 
-    fn fail(&mut self, reason: String) -> InletError {
+    fn fail(&mut self, reason: &str) -> InletError {
         let is_linked = *self.link.borrow() == self.generation;
         if is_linked && !std::mem::replace(&mut self.failed, true) {
             self.system.state().queues.count_failure(self.line, &self.route);
         }
-        InletError(Fault::unclassified(&reason))
+        InletError(Fault::unclassified(reason))
     }
 }
 

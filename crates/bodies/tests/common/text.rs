@@ -12,7 +12,6 @@ pub(crate) fn read_in(
     body_type: u32,
     wanted: OutputFormat,
 ) -> Result<String, BodyDecodeError> {
-    let mut options = ReadOptions::default();
-    options.code_page = Some(code_page(page));
+    let options = ReadOptions { code_page: Some(code_page(page)), ..ReadOptions::default() };
     decode_body(body, body_type, wanted, &options).map(|read| String::from_utf8(read.body.into_owned()).unwrap())
 }

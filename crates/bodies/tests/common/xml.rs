@@ -6,8 +6,7 @@ use serde_json::Value;
 pub(crate) const SHAPES: [JsonShape; 2] = [JsonShape::Literal, JsonShape::Stable];
 
 pub(crate) fn options(shape: JsonShape, lists: &[&str]) -> ReadOptions {
-    let mut options = ReadOptions::default();
-    options.shape = shape;
+    let mut options = ReadOptions { shape, ..ReadOptions::default() };
     for entry in lists {
         options.lists.add(entry).unwrap();
     }

@@ -11,7 +11,7 @@ use crate::peer::{CLOSED_ADDRESS, PeerListener};
 use crate::{LocalQueueManager, OURS, THEIRS};
 
 /// Starts a ping responder that answers according to its session limits. Returns its port and stop switch.
-async fn responder(limits: SessionLimits) -> (u16, StopSwitch) {
+fn responder(limits: SessionLimits) -> (u16, StopSwitch) {
     let responder = PingResponder::bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
     let port = responder.address().port();
     let (switch, stop) = StopSwitch::new();
@@ -36,7 +36,7 @@ async fn question(socket: &UdpSocket) -> (Ping, SocketAddr) {
 #[tokio::test(start_paused = true)]
 async fn a_positive_ping_response_leads_to_a_connection_that_reports_the_ping() {
     let place = PeerListener::new().await;
-    let (port, _switch) = responder(SessionLimits::new(1)).await;
+    let (port, _switch) = responder(SessionLimits::new(1));
     let caller = LocalQueueManager::asking(Some(port));
     let script = async {
         let mut peer = place.connection().await;
@@ -51,7 +51,7 @@ async fn a_positive_ping_response_leads_to_a_connection_that_reports_the_ping() 
 #[tokio::test(start_paused = true)]
 async fn a_refusing_ping_response_prevents_the_connection() {
     let place = PeerListener::new().await;
-    let (port, _switch) = responder(SessionLimits { open: 0, pending: 1 }).await;
+    let (port, _switch) = responder(SessionLimits { open: 0, pending: 1 });
     let caller = LocalQueueManager::asking(Some(port));
     let failure = caller.open(place.address()).await.unwrap_err();
     let address = place.address();
@@ -122,7 +122,7 @@ async fn a_closed_ping_port_is_reported_immediately() {
 async fn each_address_is_pinged_before_connecting() {
     // The addresses differ only in their TCP port. The first answers pings but refuses connections.
     let place = PeerListener::new().await;
-    let (port, _switch) = responder(SessionLimits::new(1)).await;
+    let (port, _switch) = responder(SessionLimits::new(1));
     let caller = LocalQueueManager::asking(Some(port));
     let located = PeerLocation { addresses: vec![CLOSED_ADDRESS, place.address()], server: Guid::NULL };
     let opening = caller.pool.open("there", Guid::NULL, || std::future::ready(Ok(located)));

@@ -579,7 +579,7 @@ impl Explainer {
         }
     }
 
-    fn remote_route(&self, route: &ReturnRoute, to: &str, because: String) -> RemoteRoute {
+    fn remote_route(route: &ReturnRoute, to: &str, because: String) -> RemoteRoute {
         RemoteRoute {
             name: route.name.clone(),
             connector: route.from.connector.clone(),
@@ -611,7 +611,7 @@ impl Explainer {
                 Destination::ReplyTo => (name, FOLLOWS_REPLY_TO.to_owned()),
             };
             called.get_or_insert(to);
-            routes.push(self.remote_route(route, &to.to_string(), because));
+            routes.push(Self::remote_route(route, &to.to_string(), because));
         }
         // Resolve the machine by the name configured in the route, as the route itself does.
         let Some(called) = called else { return Ok(None) };

@@ -50,7 +50,7 @@ impl Explainer {
             Destination::Fixed(to) => (to.to_string(), IS_FIXED, self.way(to).await?),
             Destination::ReplyTo => ("{reply_to}".to_owned(), FOLLOWS_REPLY_TO, None),
         };
-        let routes = vec![self.remote_route(route, &format_name, because.to_owned())];
+        let routes = vec![Self::remote_route(route, &format_name, because.to_owned())];
         let way = match way {
             Some(way) => RemoteDestination { routes, ..way },
             None => {

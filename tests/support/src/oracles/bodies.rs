@@ -147,8 +147,7 @@ fn reading(body: &[u8], body_type: u32, code_page: CodePage) {
         (OutputFormat::Json, JsonShape::Stable, false),
         (OutputFormat::Json, JsonShape::Stable, true),
     ] {
-        let mut options = ReadOptions::default();
-        options.shape = shape;
+        let mut options = ReadOptions { shape, ..ReadOptions::default() };
         if has_settings {
             (options.lists, options.code_page) = (lists(), Some(code_page));
         }
@@ -274,8 +273,7 @@ fn documents(body: &[u8]) {
 
 fn transcoding(body: &[u8], code_page: CodePage) {
     let declared = str::from_utf8(body).ok().and_then(|text| Charset::declared(Some(text), Some(text)).ok()?);
-    let mut options = ReadOptions::default();
-    options.code_page = Some(code_page);
+    let options = ReadOptions { code_page: Some(code_page), ..ReadOptions::default() };
     for body_type in [8, 30] {
         if let Ok(encoded) = transcode(body, declared.unwrap_or(Charset::UTF_8), body_type, Some(code_page)) {
             assert!(encoded.len() <= 4 * body.len() + 100);
