@@ -18,6 +18,7 @@ const CRATE: &[&[&str]] = &[
     &["admin"],
     &["daemon"],
     &["commands"],
+    &["internals"],
 ];
 
 /// The modules of `src/bridge`, lowest layer first.

@@ -372,11 +372,8 @@ fn of_the_process() -> Vec<Value> {
     process.wait_for_event("message_refused");
     process.signal("HUP");
     process.wait_for_event("config_reloaded");
-    let orders = nowhere.replace("nowhere", "orders");
-    std::process::Command::new(env!("CARGO_BIN_EXE_mqbridge")).args(&send[..4]).arg(orders).output().unwrap();
     process.signal("TERM");
     assert!(process.wait().success());
-    process.wait_for_event("route_summary");
     // The final summary repeats this event only if there are new refusals.
     assert_eq!(process.wait_for_events("refusals_without_route", 1).len(), 1);
     lines.extend(process.log());

@@ -138,7 +138,7 @@ fn a_damaged_identity_is_an_error_and_stays_as_it_is() {
         (Vec::new(), "it is empty"),
         (b"\n".to_vec(), "it is empty"),
         (vec![0; 128], "control"),
-        (vec![0xFF; 128], "it is not valid UTF-8"),
+        (vec![0xFF; 128], "it is not UTF-8 text"),
         (file(guid).as_bytes()[..30].to_vec(), ""),
         (file(null).into_bytes(), "its GUID is null"),
         (file(&guid[1..]).into_bytes(), "is not a GUID"),

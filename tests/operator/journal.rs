@@ -89,8 +89,8 @@ fn each_field_arrives_under_its_name() {
         let expected = [
             (
                 "MESSAGE",
-                "message_refused route=orders queue=private$\\orders message_id=c778ca24\\7 attempt=3 redelivered=true \
-                 reason=\"one line\\nand another=\\n\"  refused a message",
+                "WARN route orders: refused a message  event=message_refused route=orders queue=private$\\orders \
+                 message_id=c778ca24\\7 attempt=3 redelivered=true reason=\"one line\\nand another=\\n\"",
             ),
             ("PRIORITY", "4"),
             ("SYSLOG_IDENTIFIER", "mqbridge"),
@@ -105,7 +105,7 @@ fn each_field_arrives_under_its_name() {
         ];
         assert_eq!(first, expected.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
         let second = receive(&journal).expect("it comes");
-        assert_eq!((&*second["PRIORITY"], &*second["MESSAGE"]), ("3", "store_failed"));
+        assert_eq!((&*second["PRIORITY"], &*second["MQBRIDGE_EVENT"]), ("3", "store_failed"));
         assert!(!second.contains_key("MQBRIDGE_MESSAGE"));
         let third = receive(&journal).expect("it comes");
         assert_eq!((&*third["PRIORITY"], &*third["MQBRIDGE_TYPE"]), ("7", "x"));

@@ -313,7 +313,7 @@ fn the_limit_is_exact_at_its_edges() {
         log.handle.settle();
         let lines = log.taken();
         assert_eq!((lines.len(), count(&lines)), (1, 1), "{lines:?}");
-        assert!(lines[0].contains("route=orders suppressed=1 "), "{lines:?}");
+        assert!(lines[0].ends_with("route=orders suppressed=1"), "{lines:?}");
         // The window starts at its first line, not at a fixed clock boundary.
         log.pass(SignedDuration::from_secs(7));
         assert_eq!(refuse_times(limit + 2).len() as u32, limit);
@@ -322,7 +322,7 @@ fn the_limit_is_exact_at_its_edges() {
         log.pass(SignedDuration::from_millis(1));
         let lines = refuse_times(1);
         assert_eq!((lines.len(), count(&lines)), (2, 1), "{lines:?}");
-        assert!(lines[0].contains("suppressed=3 "), "{lines:?}");
+        assert!(lines[0].ends_with("suppressed=3"), "{lines:?}");
     }
 }
 
@@ -334,7 +334,7 @@ fn events_and_routes_do_not_share_a_limit() {
         for _ in 0..3 {
             refuse("orders");
             tracing::warn!(event = "message_refused");
-            tracing::warn!(event = "message_held", route = %"orders");
+            tracing::warn!(event = "body_unread", route = %"orders");
             tracing::warn!(event = "message_refused", route = %"Orders");
         }
     });
@@ -342,7 +342,7 @@ fn events_and_routes_do_not_share_a_limit() {
     log.handle.flush();
     let lines = log.taken();
     assert_eq!(lines.len(), 4, "{lines:?}");
-    assert!(lines.iter().all(|line| line.contains("suppressed=2 ")), "{lines:?}");
+    assert!(lines.iter().all(|line| line.ends_with("suppressed=2")), "{lines:?}");
 }
 
 #[test]
@@ -405,7 +405,7 @@ fn session_events_are_rate_limited_and_hide_no_warning() {
         tracing::warn!(event = "session_closed", peer = %"10.1.2.3:4");
     });
     assert_eq!(lines.len(), 5, "{lines:?}");
-    assert!(lines[4].contains(" WARN   event=session_closed"), "{lines:?}");
+    assert!(lines[4].contains(" WARN ") && lines[4].contains("event=session_closed"), "{lines:?}");
     log.pass(SignedDuration::from_secs(10));
     log.handle.settle();
     let counted = log.taken();

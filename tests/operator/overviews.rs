@@ -174,8 +174,10 @@ fn status_with_30_routes_marks_the_one_with_failed_messages_and_not_the_standby(
         json!({ "route": "shop-17", "accepted": 905, "delivered": 900, "waiting": 0, "kept": 5, "discarded": 0 });
     answer["queues"] =
         json!([{ "name": r"private$\shop-17;failed", "kind": "sub-queue", "messages": 5, "bytes": 6120 }]);
-    // The command then derives them from the queues.
-    answer["problems"] = Value::Null;
+    answer["problems"] = json!([{
+        "kind": "set-aside", "text": "5 failed messages that the bridge could not forward", "routes": ["shop-17"],
+        "remedy": "mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
+    }]);
     let bridge = |name, role| json!({ "name": name, "guid": "", "role": role });
     answer["bridges"] = json!({ "receipts": [bridge("bridge01", "standby"), bridge("bridge02", "active")] });
     let output = status(&answer);

@@ -148,9 +148,10 @@ impl Fault {
     }
 }
 
+/// Like the `Display` of an error, this can quote a message.
 impl fmt::Debug for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Fault").field(&self.kind).field(&self.redacted.reason).finish()
+        f.debug_tuple("Fault").field(&self.kind).field(&self.full.reason).finish()
     }
 }
 
@@ -172,7 +173,7 @@ mod tests {
         };
         for fault in [Fault::quoting("secret", inner), Fault::unclassified("secret")].map(|it| it.within("outer")) {
             assert!(fault.reveal().reason.starts_with("outer: secret"));
-            assert!(!format!("{fault:?} {:?}", fault.redacted()).contains("secret"));
+            assert!(!format!("{:?}", fault.redacted()).contains("secret"));
             assert_eq!(fault.clone().without_content().redacted(), fault.reveal());
         }
     }

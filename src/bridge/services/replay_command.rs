@@ -40,7 +40,7 @@ impl ReplayCommand {
 
     /// Returns the command that moves one message to the sub-queue `failed`, from where it can be replayed.
     pub(crate) fn to_set_aside(&self, queue: &str, failed: &str, id: MessageId) -> String {
-        let [queue, failed, selection] = [queue, failed, &format!("message_id={id}")].map(shell_quoted);
+        let [queue, failed, selection] = [queue, failed, &format!("id={id}")].map(shell_quoted);
         format!("mqbridge queue move {queue} {failed} --where {selection}{}", self.config)
     }
 }

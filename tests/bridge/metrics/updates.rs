@@ -439,7 +439,7 @@ async fn a_broker_outage_affects_readiness_but_not_liveness() {
         report.not_ready
     );
     let status = mqbridge::internals::commands::status::render(report);
-    assert!(status.contains("\nnot ready: route in: connector memory is not connected\n"), "{status}");
+    assert!(status.contains("\nnot ready: see the problems above\n"), "{status}");
     assert!(served.ask("/livez").await.0.starts_with("HTTP/1.1 200 "));
 }
 

@@ -33,6 +33,7 @@ async fn why_not_ready(running: &RunningBridge, part: &str) -> String {
 }
 
 async fn start_with_store_quota(setup: &Setup, quota: u64) -> RunningBridge {
+    setup.append(&format!("[store]\nquota = '{} MiB'\n", quota >> 20));
     setup.start_on(Store::open(&setup.path().join("store.redb"), StoreOptions { quota, ..OPTIONS }).unwrap()).await
 }
 

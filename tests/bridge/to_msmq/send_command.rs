@@ -113,7 +113,7 @@ async fn a_message_without_a_route_is_not_reported_as_a_success() {
         assert!(text.ends_with(" (stored or refused)\n") && text.lines().count() == 1, "{text}");
     }
     let status = mqbridge::internals::commands::status::render(bridge.report());
-    assert!(status.contains("\n1 message matched no route\n"), "{status}");
+    assert!(status.contains("1 message from 127.0.0.1 failed") && status.contains("\n! (no route) "), "{status}");
 
     let (exit, text) = send(&bridge, "plain", "--wait-final --count 3 --delivery express").await;
     assert_eq!(exit, Exit::Done, "{text}");

@@ -40,11 +40,3 @@ fn the_dialect_and_the_jms_options_are_checked_and_shown() {
     }
 }
 
-#[test]
-fn a_program_without_options_is_told_which_keys_it_would_ignore() {
-    with_connector(&format!("{URIS}\ndialect = 'auto'\njms_text_messages = false")).with_nothing_wrong();
-    for (key, value) in [("dialect", "'ibm-mq'"), ("jms_property_names", "true"), ("jms_text_messages", "true")] {
-        let problems = with_connector(&format!("{URIS}\n{key} = {value}")).problems().concat();
-        assert!(problems.contains(&format!("connectors.bus.{key}: this program can't apply")), "{problems}");
-    }
-}

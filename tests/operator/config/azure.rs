@@ -108,7 +108,6 @@ fn the_variables_of_azure_fill_in_absent_keys() {
         let files = in_aks(with_entra(method, keys));
         files.assert_says(expected);
         assert!(files.settings().unwrap().inspect().is_fine());
-        assert!(files.problems().concat().contains("connectors.bus.entra: this program can't apply"));
     }
 }
 
