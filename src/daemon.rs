@@ -240,6 +240,7 @@ async fn serve(
         service: service.clone(),
     };
     let view = bridge.view();
+    log.set_namer(Arc::downgrade(&view) as _);
     let mut around = JoinSet::new();
     let (reload_asked, requests) = mpsc::channel(RELOADS_WAITING);
     let mut reloading = JoinSet::new();

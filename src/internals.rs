@@ -31,7 +31,7 @@ pub mod bridge {
         ExampleEncryption, ExampleOutcome, ExplainedProperty, Explainer, FIRST_PRIVATE_ID, ImportCounts,
         KeyCacheStatus, MessageIdAllocator, Move, NameExplanation, OperationCounts, OutgoingStatus, PeekDetail,
         PeekedMessage, QueueAdmin, QueueError, QueueStatus, Readiness, Record, RefusalCode, ReloadChanges, ReloadInput,
-        ReplayCounts, RouteBalance, RouteStatus, Selector, Status, Verdict,
+        ReplayCounts, RouteBalance, RouteStatus, Selector, SenderList, SenderStatus, Status, Verdict,
     };
 
     pub mod translate {

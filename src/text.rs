@@ -105,6 +105,11 @@ pub(crate) fn span(seconds: u64) -> String {
     }
 }
 
+/// Formats Unix seconds according to RFC 3339; `None` beyond the year 9999.
+pub(crate) fn timestamp(seconds: u64) -> Option<String> {
+    Some(jiff::Timestamp::from_second(i64::try_from(seconds).ok()?).ok()?.to_string())
+}
+
 /// Quotes a word for a POSIX shell, unless it has no special character.
 pub(crate) fn shell_quoted(word: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-".contains(letter);

@@ -644,6 +644,40 @@ tests:
         alertname: MqbridgeMessagesHeld
         exp_alerts: []
 
+  - name: 'MqbridgeSenderSilent fires'
+    interval: 1m
+    input_series:
+      - series: 'mqbridge_sender_last_message_time_seconds{instance="bridge01:9180", job="mqbridge", sender="site07"}'
+        values: '3600x1560'
+    alert_rule_test:
+      - eval_time: 26h
+        alertname: MqbridgeSenderSilent
+        exp_alerts:
+          - exp_labels:
+              severity: 'warning'
+              job: 'mqbridge'
+              sender: 'site07'
+            exp_annotations:
+              summary: 'No message of site07 was accepted for 1d 1h 0m 0s'
+              description: >-
+                mqbridge status --senders shows whether its messages fail. If none arrives, check the outgoing queue and
+                the sending program on that machine.
+              runbook_url: docs/monitoring.md#mqbridgesendersilent
+
+  - name: 'MqbridgeSenderSilent is quiet for a machine that sends to another bridge, or has never sent'
+    interval: 1m
+    input_series:
+      - series: 'mqbridge_sender_last_message_time_seconds{instance="bridge01:9180", job="mqbridge", sender="site07"}'
+        values: '3600x1560'
+      - series: 'mqbridge_sender_last_message_time_seconds{instance="bridge02:9180", job="mqbridge", sender="site07"}'
+        values: '0+60x1560'
+      - series: 'mqbridge_sender_last_message_time_seconds{instance="bridge01:9180", job="mqbridge", sender="wms01"}'
+        values: '0x1560'
+    alert_rule_test:
+      - eval_time: 26h
+        alertname: MqbridgeSenderSilent
+        exp_alerts: []
+
   - name: 'MqbridgeClockSkew fires'
     interval: 1m
     input_series:

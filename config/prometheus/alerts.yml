@@ -214,6 +214,19 @@ groups:
             or fails, or the directory is unreachable.
           runbook_url: docs/monitoring.md#mqbridgemessagesheld
 
+      # Of several bridges, any may have received the last message. A machine that has never sent has the value 0.
+      - alert: MqbridgeSenderSilent
+        expr: 'time() - (max by (job, sender) (mqbridge_sender_last_message_time_seconds) > 0) > 24 * 3600'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'No message of {{ $labels.sender }} was accepted for {{ $value | humanizeDuration }}'
+          description: >-
+            mqbridge status --senders shows whether its messages fail. If none arrives, check the outgoing queue and the
+            sending program on that machine.
+          runbook_url: docs/monitoring.md#mqbridgesendersilent
+
       - alert: MqbridgeClockSkew
         expr: 'mqbridge_clock_skew_seconds{direction="ahead"} > 60 or min_over_time(mqbridge_clock_skew_seconds{direction="behind"}[25m]) > 600'
         for: 5m

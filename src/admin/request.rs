@@ -11,6 +11,7 @@ pub(super) const UNKNOWN_REQUEST: &str = "not a request";
 #[serde(tag = "command", rename_all = "kebab-case")]
 pub(crate) enum Request {
     Status,
+    Senders,
     Reload,
     /// Change the log level until the next reload.
     LogLevel {

@@ -134,6 +134,7 @@ impl RequestHandler for ControlHandler {
         let view = &self.view;
         match request {
             Request::Status => self.read(|view| json!({ "ok": view.status(Audience::Operator) }), lines).await,
+            Request::Senders => self.read(|view| json!({ "ok": view.senders() }), lines).await,
             Request::Reload => self.reload(lines).await,
             Request::LogLevel { level } => {
                 let level = level.parse::<LogLevel>().inspect(|level| self.log.change_level(*level));

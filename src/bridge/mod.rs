@@ -45,6 +45,7 @@ pub(crate) use operator::status::report::{
     ConnectorStatus, DirectoryStatus, PrivateKeyStatus, QueueManagerStatus, RefusalStatus, RouteMetrics, SessionStatus,
 };
 pub use operator::status::report::{KeyCacheStatus, QueueStatus, RouteStatus, Status};
+pub use operator::status::senders::{SenderList, SenderStatus};
 pub use routes::FIRST_PRIVATE_ID;
 pub use routes::rejection::RefusalCode;
 pub(crate) use runtime::backlog::BacklogWarnings;

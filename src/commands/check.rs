@@ -34,6 +34,7 @@ const FRAMEWORK_ADVICE: &str = ": start its endpoint, or for an endpoint on Wind
 /// Arguments of `check`.
 #[derive(Args, Debug)]
 #[command(mut_arg("report", |report| report.requires("online")))]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct CheckArgs {
     /// The `--config` option.
     #[command(flatten)]
@@ -42,6 +43,9 @@ pub struct CheckArgs {
     /// queues exist. No message is taken
     #[arg(long)]
     pub online: bool,
+    /// Fail if there is a warning, for example in a pipeline that deploys the configuration
+    #[arg(long)]
+    deny_warnings: bool,
     /// Print one JSON object
     #[arg(long)]
     pub json: bool,
@@ -163,7 +167,7 @@ pub(super) async fn run(args: &CheckArgs, context: &mut CommandContext<'_>) -> E
     let (config, mut found) = check(args, deferring);
     let mut promises: Promises =
         config.iter().flat_map(Config::promises).map(|(route, promise)| (route.to_owned(), promise)).collect();
-    let mut look = async |context: &mut CommandContext<'_>, found: &mut Map<String, Value>| match &config {
+    let mut inspect = async |context: &mut CommandContext<'_>, found: &mut Map<String, Value>| match &config {
         Ok(config) if let Some(problems) = connector_errors(config) => {
             show(&problems, context.err);
             add_problems(found, &problems);
@@ -178,6 +182,14 @@ pub(super) async fn run(args: &CheckArgs, context: &mut CommandContext<'_>) -> E
         Ok(_) => Exit::Done,
         Err(exit) => *exit,
     };
+    let mut look = async |context: &mut CommandContext<'_>, found: &mut Map<String, Value>| {
+        let exit = inspect(context, found).await;
+        if exit == Exit::Done && args.deny_warnings && warnings(found) > 0 {
+            report_failure(context, &"--deny-warnings does not permit a warning");
+            return Exit::Configuration;
+        }
+        exit
+    };
     if args.json {
         let exit = output_as_json(found, deferring, look).await;
         let _ = context.err.write_all(&problem_lines);
@@ -188,11 +200,14 @@ pub(super) async fn run(args: &CheckArgs, context: &mut CommandContext<'_>) -> E
         let _ = context.out.write_all(overview::routes(config, &promises, *verbose).as_bytes());
     }
     let _ = context.err.write_all(&problem_lines);
-    let warnings = found.get("warnings").and_then(Value::as_u64).unwrap_or_default();
     // A failure belongs with its errors.
     let stream = if exit == Exit::Done { &mut context.out } else { &mut context.err };
-    let _ = stream.write_all(overview::verdict(exit, promises.len(), warnings, args.online).as_bytes());
+    let _ = stream.write_all(overview::verdict(exit, promises.len(), warnings(&found), args.online).as_bytes());
     exit
+}
+
+fn warnings(found: &Map<String, Value>) -> u64 {
+    found.get("warnings").and_then(Value::as_u64).unwrap_or_default()
 }
 
 /// Returns the errors that the connectors find in their own settings. Opens no connection.

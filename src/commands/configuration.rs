@@ -7,7 +7,6 @@ use clap::Args;
 
 use super::context::{CommandContext, Exit};
 use crate::config::{self, Config, Problems, Secret};
-use crate::daemon::configuration::read;
 use crate::text::counted;
 
 /// The `--config` option.
@@ -49,15 +48,6 @@ pub(crate) fn load_using(
     };
     show(&problems, context.err);
     config.filter(|_| problems.is_fine()).ok_or(Exit::Configuration)
-}
-
-/// Loads the configuration for `run`. Prints problems only if they prevent the start; warnings go to the log later.
-pub(crate) fn load_to_run(path: &Path, context: &mut CommandContext<'_>) -> Result<Config, Exit> {
-    let (config, _, problems) = read(path, context.environment);
-    config.filter(|_| problems.is_fine()).ok_or_else(|| {
-        show(&problems, context.err);
-        Exit::Configuration
-    })
 }
 
 /// Returns the path of the control socket. Other configuration errors are ignored if the socket exists, because the

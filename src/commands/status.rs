@@ -1,6 +1,7 @@
 //! `mqbridge status`.
 
 mod routes;
+mod senders;
 
 use std::fmt::Write;
 
@@ -11,7 +12,8 @@ use super::configuration::{ConfigArgs, control_socket};
 use super::context::{CommandContext, Exit, report_failure};
 use super::layout::{Table, wrapped};
 use super::output::{print_json, write_escaped};
-use crate::admin::client::ask_status;
+use crate::admin::client::{ask, ask_status};
+use crate::admin::request::Request;
 use crate::bridge::{
     ConnectorStatus, DirectoryStatus, KeyCacheStatus, KeyUse, OutgoingStatus, PrivateKeyStatus, Problem,
     QueueManagerStatus, QueueStatus, SessionStatus, Status,
@@ -31,6 +33,9 @@ pub struct StatusArgs {
     /// Show only the private keys, who uses them, and the key cache
     #[arg(long)]
     pub keys: bool,
+    /// Show only the sending machines, beginning with the one that has been silent longest
+    #[arg(long, conflicts_with = "keys")]
+    pub senders: bool,
 }
 
 /// Runs `mqbridge status`.
@@ -39,20 +44,22 @@ pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
         Ok(socket) => socket,
         Err(exit) => return exit,
     };
-    match ask_status(&socket).await {
-        Ok(status) => {
-            let out = &mut *context.out;
-            // A closed pipe is not an error.
-            let _ = match (args.json, args.keys) {
-                (true, true) => print_json(&status.key_cache, out),
-                (true, false) => print_json(&status, out),
-                (false, true) => out.write_all(render_keys(&status).as_bytes()),
-                (false, false) => out.write_all(render(status).as_bytes()),
-            };
-            Exit::Done
-        }
-        Err(error) => report_failure(context, &error),
-    }
+    let out = &mut *context.out;
+    let printed = if args.senders {
+        let list = ask(&socket, Request::Senders).await;
+        list.map(
+            |list| if args.json { print_json(&list, out) } else { out.write_all(senders::render(&list).as_bytes()) },
+        )
+    } else {
+        ask_status(&socket).await.map(|status| match (args.json, args.keys) {
+            (true, true) => print_json(&status.key_cache, out),
+            (true, false) => print_json(&status, out),
+            (false, true) => out.write_all(render_keys(&status).as_bytes()),
+            (false, false) => out.write_all(render(status).as_bytes()),
+        })
+    };
+    // A closed pipe is not an error.
+    printed.map_or_else(|error| report_failure(context, &error), |_| Exit::Done)
 }
 
 /// Formats the status for a terminal.

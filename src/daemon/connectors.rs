@@ -48,7 +48,7 @@ pub(crate) fn make(name: &str, config: &ConnectorConfig) -> Result<Arc<dyn Conne
     let source = credential_source(config.clone(), brokers(&uris).iter().any(is_exposed));
     let connector: Arc<dyn Connector> = match &config.protocol {
         Protocol::Amqp091 => {
-            let broker = config.broker.with_uris(|_| Ok::<_, MakeConnectorError>(brokers(&uris)))?;
+            let broker = config.broker.with_uris(|_| Ok::<_, MakeConnectorError>(credentials(config, &uris)?.uris))?;
             Arc::new(Amqp091Connector::new(name, broker)?)
         }
         #[cfg(feature = "amqp10")]
@@ -66,19 +66,31 @@ pub(crate) fn make(name: &str, config: &ConnectorConfig) -> Result<Arc<dyn Conne
 
 /// Returns a callback that rereads the files of URIs and password; `None` if the connector has neither.
 fn credential_source(config: ConnectorConfig, was_exposed: bool) -> Option<CredentialSource> {
-    let password = config.password().cloned();
-    if !matches!(config.broker.uris, UriSource::File(_)) && !matches!(password, Some(PasswordSource::File(_))) {
+    if !matches!(config.broker.uris, UriSource::File(_)) && !matches!(config.password(), Some(PasswordSource::File(_)))
+    {
         return None;
     }
     let read = move || {
-        let uris = brokers(&read_uris(&config)?);
+        let credentials = credentials(&config, &read_uris(&config)?)?;
         // The routes would go on publishing decrypted bodies.
-        if let Some(uri) = uris.iter().find(|uri| !was_exposed && is_exposed(uri)) {
+        if let Some(uri) = credentials.uris.iter().find(|uri| !was_exposed && is_exposed(uri)) {
             return Err(MakeConnectorError::NewlyExposed(uri.endpoint()));
         }
-        Ok(Credentials::new(uris, password.as_ref().map(read_password).transpose()?))
+        Ok(credentials)
     };
     Some(Box::new(move || read().map_err(|error: MakeConnectorError| error.to_string())))
+}
+
+/// Reads the connector's password. The connector for AMQP 0-9-1 takes its login from each URI.
+fn credentials(config: &ConnectorConfig, uris: &[AmqpUri]) -> Result<Credentials, MakeConnectorError> {
+    let Some((user, source)) = &config.login else { return Ok(Credentials::new(brokers(uris), None)) };
+    let (uris, password) = (brokers(uris), read_password(source)?);
+    Ok(match config.protocol {
+        Protocol::Amqp091 => {
+            Credentials::new(uris.into_iter().map(|uri| uri.with_login(user, password.clone())).collect(), None)
+        }
+        Protocol::Amqp10(_) => Credentials::new(uris, Some(password)),
+    })
 }
 
 fn read_uris(config: &ConnectorConfig) -> Result<Vec<AmqpUri>, MakeConnectorError> {

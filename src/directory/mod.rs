@@ -61,6 +61,11 @@ pub trait Directory: Send + Sync + fmt::Debug {
         false
     }
 
+    /// Returns all entries, if they are in memory.
+    fn in_memory(&self) -> Option<Arc<file::Snapshot>> {
+        None
+    }
+
     /// Returns a name that identifies this directory, so that results remembered from one are not applied to another.
     fn name(&self) -> String {
         self.condition().kind.to_owned()

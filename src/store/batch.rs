@@ -25,7 +25,7 @@ use super::engine_errors::DatabaseFailure;
 use super::history::DuplicateHistory;
 use super::quota::StoreQuota;
 use super::request_queue::{DeferredRow, Request};
-use super::schema::{self, MessageKey, RowHeader, cut};
+use super::schema::{self, MessageKey, Provenance, RowHeader, cut};
 use super::sequences::Sequences;
 use super::{
     BrokerMessageKey, DeliveryRecord, DeliveryUpdate, Enqueued, LetterOutcome, NewMessage, Note, Position, QueueId,
@@ -45,12 +45,12 @@ enum QuotaMode {
     Unlimited,
 }
 
-/// Redelivery flag, set-aside reason and route that are written with a message.
+/// Redelivery flag, set-aside reason and provenance that are written with a message.
 #[derive(Clone, Copy, Default)]
 struct MessageHistory<'a> {
     may_be_repeated: bool,
     reason: Option<&'a SetAside>,
-    route: Option<&'a str>,
+    provenance: Provenance<'a>,
 }
 
 /// The writer's in-memory state: cached tables, limits and uncommitted changes.
@@ -341,9 +341,9 @@ pub(super) fn apply(
             Request::Replace { instead, stream, .. } => {
                 RequestOutcome::Store(in_stream(stream.as_ref(), || batch.replace_within_quotas(instead)))
             }
-            Request::Restore { message, reason, route, is_delivery, .. } => {
+            Request::Restore { message, reason, provenance, is_delivery, .. } => {
                 let room = if *is_delivery { QuotaMode::BeyondStoreQuota } else { QuotaMode::WithinQuotas };
-                RequestOutcome::Store(batch.restore(message, room, reason.as_ref(), route.as_deref()))
+                RequestOutcome::Store(batch.restore(message, room, reason.as_ref(), provenance.as_ref()))
             }
             Request::Remove { queue, positions, companions, keep, .. } => {
                 let not_kept = match keep {
@@ -423,7 +423,7 @@ impl<'r> Batch<'_, 'r> {
     /// acknowledgment is no reason to refuse the message.
     fn store_companions(&mut self, companions: &'r [NewMessage], room: QuotaMode) {
         for companion in companions {
-            match self.store(companion, room, Some("")) {
+            match self.store(companion, room, Provenance { route: Some(""), foreign_id: None }) {
                 Ok(Enqueued::Stored(position)) => self.keep_copy(companion, position),
                 Ok(_) => {}
                 Err(error) => tracing::warn!(
@@ -468,8 +468,13 @@ impl<'r> Batch<'_, 'r> {
         volume.map_or(Ok(()), |volume| volume.has_room(bytes))
     }
 
-    fn store(&mut self, message: &'r NewMessage, room: QuotaMode, route: Option<&str>) -> Result<Enqueued, StoreError> {
-        self.store_row(message, room, MessageHistory { route, ..MessageHistory::default() })
+    fn store(
+        &mut self,
+        message: &'r NewMessage,
+        room: QuotaMode,
+        provenance: Provenance<'_>,
+    ) -> Result<Enqueued, StoreError> {
+        self.store_row(message, room, MessageHistory { provenance, ..MessageHistory::default() })
     }
 
     fn store_row(
@@ -574,15 +579,22 @@ impl<'r> Batch<'_, 'r> {
             checksum: crc32fast::hash(&message.frame),
         };
         let inline = message.frame.get(slices.last().map_or(0, |last| last.end)..).unwrap_or_default();
-        self.put(schema::message_key(message.queue, position), head, past.reason, past.route, inline);
+        self.put(schema::message_key(message.queue, position), head, past.reason, past.provenance, inline);
         if !slices.is_empty() {
             self.new_slices.push((body, &message.frame, slices));
         }
     }
 
-    fn put(&mut self, key: MessageKey, head: RowHeader, reason: Option<&SetAside>, route: Option<&str>, inline: &[u8]) {
+    fn put(
+        &mut self,
+        key: MessageKey,
+        head: RowHeader,
+        reason: Option<&SetAside>,
+        provenance: Provenance<'_>,
+        inline: &[u8],
+    ) {
         let start = self.rows.len();
-        schema::encode_row(self.rows, &key, head, reason, route, inline);
+        schema::encode_row(self.rows, &key, head, reason, provenance, inline);
         self.new_rows.push((key, start..self.rows.len()));
     }
 

@@ -32,6 +32,8 @@ pub(crate) struct DeliveryRecord {
 pub(crate) struct NewDelivery {
     pub(super) message: NewMessage,
     pub(super) route: Arc<str>,
+    /// The id that its publisher has given it.
+    pub(crate) foreign_id: Option<String>,
     pub(super) record: DeliveryRecord,
     /// Its request record, if it expects a reply.
     pub(super) request: Option<Note>,
@@ -65,7 +67,7 @@ impl NewDelivery {
         request: Option<&RequestRecord>,
         is_retry: bool,
     ) -> Self {
-        Self { message, route, record, request: request.map(RequestRecord::note), is_retry }
+        Self { message, route, foreign_id: None, record, request: request.map(RequestRecord::note), is_retry }
     }
 }
 

@@ -88,7 +88,7 @@ use self::queue_names::QueueNames;
 use self::quota::StoreQuota;
 use self::reader::ReadFailure;
 pub use self::reader::Reader;
-pub(crate) use self::reader::RoutedMessage;
+pub(crate) use self::reader::{Origin, RoutedMessage};
 pub use self::registry::queues_in;
 use self::request_queue::{CloseRequest, CompletionCallback, Request, RequestQueue};
 pub(crate) use self::requests::{CorrelationKey, RequestRecord, Requester};

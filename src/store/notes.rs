@@ -23,6 +23,8 @@ pub enum NoteCategory {
     Machine,
     /// The cached directory entry of a local queue.
     Queue,
+    /// A machine in the list of senders.
+    Sender,
 }
 
 impl NoteCategory {
@@ -30,6 +32,7 @@ impl NoteCategory {
         match self {
             Self::Machine => b'm',
             Self::Queue => b'q',
+            Self::Sender => b's',
         }
     }
 }

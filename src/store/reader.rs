@@ -12,7 +12,7 @@ use super::deferred::head::MemoryHead;
 use super::depth::Queue;
 use super::engine_errors::{DatabaseFailure, catch_engine_panic};
 use super::recent::Recording;
-use super::schema::{self, MessageKey, Row};
+use super::schema::{self, MessageKey, Provenance, Row};
 use super::{Position, QueueId, SequenceKey, SequenceState, Shared, StoreError, StoredMessage, sequences};
 
 /// Reads a queue by priority, then by arrival. Returns each message once until [`Reader::rewind`] is called.
@@ -48,6 +48,25 @@ pub(crate) struct RoutedMessage {
     /// The name of the route to MSMQ that stored it; empty for an acknowledgment. `None` for a message from MSMQ, a kept
     /// delivery, and whatever formats 1 to 3 have stored.
     pub(crate) route: Option<String>,
+    /// The id that the publisher has given a message for MSMQ.
+    pub(crate) foreign_id: Option<String>,
+}
+
+/// The fields of [`RoutedMessage`] that say where a message for MSMQ has come from.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Origin {
+    pub(crate) route: Option<String>,
+    pub(crate) foreign_id: Option<String>,
+}
+
+impl Origin {
+    fn of(Provenance { route, foreign_id }: Provenance<'_>) -> Self {
+        Self { route: route.map(str::to_owned), foreign_id: foreign_id.map(str::to_owned) }
+    }
+
+    pub(super) fn as_ref(&self) -> Provenance<'_> {
+        Provenance { route: self.route.as_deref(), foreign_id: self.foreign_id.as_deref() }
+    }
 }
 
 /// Whether a reader uses the [copies of the newest rows](super::recent).
@@ -115,7 +134,11 @@ impl Reader {
         let end = reading.read(&self.shared, &self.queue)?;
         let mut routes = reading.routes.take().unwrap_or_default();
         let messages = self.finish(reading, end)?.into_iter();
-        Ok(messages.map(|stored| RoutedMessage { route: routes.remove(&stored.position), stored }).collect())
+        let routed = |stored: StoredMessage| {
+            let Origin { route, foreign_id } = routes.remove(&stored.position).unwrap_or_default();
+            RoutedMessage { stored, route, foreign_id }
+        };
+        Ok(messages.map(routed).collect())
     }
 
     /// Like [`Reader::next`], but reads the disk on a blocking thread. Does not suspend if nothing new has arrived or
@@ -260,7 +283,7 @@ struct ReadState {
     frames: Frames,
     messages: Vec<StoredMessage>,
     /// The routes of the messages, if the caller wants them.
-    routes: Option<BTreeMap<Position, String>>,
+    routes: Option<BTreeMap<Position, Origin>>,
     limit: usize,
     bytes: usize,
 }
@@ -354,8 +377,8 @@ impl ReadState {
                     return Ok(ReadEnd::Limit);
                 }
                 let read = Row::decode(key.value(), value.value()).map_err(ReadFailure::Row).and_then(|row| {
-                    if let (Some(routes), Some(route)) = (&mut self.routes, row.route) {
-                        routes.insert(position, route.to_owned());
+                    if let Some(routes) = &mut self.routes {
+                        routes.insert(position, Origin::of(row.provenance));
                     }
                     let frame = match self.frames {
                         Frames::Whole => read_frame(transaction, &row)?,
@@ -504,13 +527,14 @@ pub(super) fn message(
     })
 }
 
-pub(super) fn route(shared: &Shared, queue: QueueId, position: Position) -> Result<Option<String>, StoreError> {
+pub(super) fn origin(shared: &Shared, queue: QueueId, position: Position) -> Result<Origin, StoreError> {
     let key = schema::message_key(queue, position);
     shared.read(|transaction| {
         let table = transaction.open_table(schema::MESSAGES)?;
         let value = table.get(&key)?;
-        let route = value.as_ref().and_then(|value| Row::decode(&key, value.value()).ok()?.route);
-        Ok(route.filter(|route| !route.is_empty()).map(str::to_owned))
+        let row = value.as_ref().and_then(|value| Row::decode(&key, value.value()).ok());
+        let Provenance { route, foreign_id } = row.map_or_default(|row| row.provenance);
+        Ok(Origin::of(Provenance { route: route.filter(|route| !route.is_empty()), foreign_id }))
     })
 }
 

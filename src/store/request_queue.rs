@@ -11,9 +11,9 @@ use tokio::sync::Notify;
 
 use super::deferred::reservations::IdBlock;
 use super::{
-    DeliveryUpdate, Enqueued, Letter, LetterOutcome, NewDelivery, NewMessage, Note, Offer, OverflowAction, Position,
-    QueueId, Reason, Refusal, RefusalKind, Requeue, Requeued, RetentionQueue, SetAside, StoreError, StoredDelivery,
-    Stream, Transfer, Transferred,
+    DeliveryUpdate, Enqueued, Letter, LetterOutcome, NewDelivery, NewMessage, Note, Offer, Origin, OverflowAction,
+    Position, QueueId, Reason, Refusal, RefusalKind, Requeue, Requeued, RetentionQueue, SetAside, StoreError,
+    StoredDelivery, Stream, Transfer, Transferred,
 };
 
 /// Maximum number of queued messages. Removals are not counted: they are bounded by the messages that readers have
@@ -102,7 +102,7 @@ pub(super) enum Request {
     Restore {
         message: NewMessage,
         reason: Option<SetAside>,
-        route: Option<String>,
+        provenance: Origin,
         /// Whether a broker has delivered it, so that the store's quota does not apply.
         is_delivery: bool,
         done: CompletionCallback<Enqueued>,

@@ -1,11 +1,11 @@
-//! The on-disk format, version 4. Versions 3 (whose messages have no route), 2 (also without `notes`) and 1 (also without
+//! The on-disk format, version 5. Versions 4 (whose messages have no publisher's id), 3 (nor a route), 2 (also without `notes`) and 1 (also without
 //! `sequences` and `lives`) can be read too.
 //!
 //! Integers are big-endian, so that keys sort correctly as bytes.
 //!
 //! ```text
 //! meta       name                                  -> u64
-//!              "version"         the format, 4
+//!              "version"         the format, 5
 //!              "clean"           1 while closed with nothing in flight to a broker
 //!              "repeated_below"  messages with a lower arrival number may already have been published
 //!              "next_ordinal"    the next ordinal for a message that the bridge creates; default 1
@@ -18,16 +18,18 @@
 //!
 //! messages   0   u32  queue                        -> 0   u8   version, 1
 //!            4   u8   7 minus the priority            1   u8   flags: 0x01 set aside, 0x02 may be repeated,
-//!                                                          0x04 has a route, 0xF0 the caller's marks
+//!                                                          0x04 has a route, 0x08 has a publisher's id,
+//!                                                          0xF0 the caller's marks
 //!            5   u64  arrival                         2   u16  slices of the frame in `slices`
 //!                                                     4   u32  length of the frame
 //!                                                     8   u64  received at, seconds since 1970 (UTC)
 //!                                                     16  u64  body number: key of the slices
 //!                                                     24  u32  CRC-32 of the frame
-//!                                                     28  u32  CRC-32 of the key, bytes 0 to 27, and the next two parts
+//!                                                     28  u32  CRC-32 of the key, bytes 0 to 27, and the next three parts
 //!                                                     32  …    when set aside: u16 class, u64 at,
 //!                                                              u32 length and origin, u32 length and reason
 //!                                                     …   …    with a route: u32 length and name
+//!                                                     …   …    with a publisher's id: u32 length and id
 //!                                                     …   …    the rest of the frame, after its slices
 //!
 //! slices     0   u64  body                         -> a part of a frame
@@ -47,7 +49,8 @@
 //!                                                     20  u8   1 when it was addressed by a direct name
 //!                                                     21  16   source address; IPv4 mapped to IPv6
 //!
-//! notes      0   u8   subject: 'm' machine, 'q' queue -> a value in the caller's encoding
+//! notes      0   u8   subject: 'm' machine,  -> a value in the caller's encoding
+//!                     'q' queue, 's' sender
 //!            1   …    the caller's key
 //!
 //!            0   u8   'o', an outgoing queue       -> the name of the last route with this fixed destination
@@ -92,7 +95,7 @@ use super::broker_history::BrokerMessageDigest;
 use super::{Position, QueueId, SetAside};
 
 /// The format this program writes, and the latest it reads.
-pub(super) const VERSION: u64 = 4;
+pub(super) const VERSION: u64 = 5;
 /// The oldest format that this program reads.
 const FIRST_VERSION: u64 = 1;
 
@@ -139,6 +142,7 @@ const ROW_VERSION: u8 = 1;
 const FLAG_SET_ASIDE: u8 = 0x01;
 const FLAG_MAY_BE_REPEATED: u8 = 0x02;
 const FLAG_HAS_ROUTE: u8 = 0x04;
+const FLAG_HAS_FOREIGN_ID: u8 = 0x08;
 const MARKS_SHIFT: u32 = 4;
 const HEAD_SIZE: usize = 1 /* version */ + 1 /* flags */ + 2 /* slices */ + 4 /* length */ + 8 /* received at */
     + 8 /* body */ + 4 /* frame's checksum */ + 4 /* head's checksum */;
@@ -179,14 +183,20 @@ pub(super) struct RowHeader {
     pub(super) checksum: u32,
 }
 
+/// Where a message for MSMQ has come from; see [`RoutedMessage`](super::RoutedMessage).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Provenance<'a> {
+    pub(super) route: Option<&'a str>,
+    pub(super) foreign_id: Option<&'a str>,
+}
+
 /// A decoded message row that borrows from the stored value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Row<'a> {
     pub(super) head: RowHeader,
     /// The encoded [`SetAside`].
     reason: Option<&'a [u8]>,
-    /// See [`RoutedMessage::route`](super::RoutedMessage::route).
-    pub(super) route: Option<&'a str>,
+    pub(super) provenance: Provenance<'a>,
     /// The part of the frame that is stored in the row rather than in slices.
     pub(super) inline: &'a [u8],
 }
@@ -219,12 +229,13 @@ impl<'a> Row<'a> {
             after_head.get(..size)
         };
         let route = (flags & FLAG_HAS_ROUTE != 0).then(|| rest.text()).transpose()?;
+        let foreign_id = (flags & FLAG_HAS_FOREIGN_ID != 0).then(|| rest.text()).transpose()?;
         let texts = after_head.get(..after_head.len() - rest.0.len()).unwrap_or_default();
         let checked = value.get(..HEAD_CHECKED).unwrap_or_default();
         if checksum != head_checksum(key, checked, texts) {
             return Err("the checksum of the row header is wrong");
         }
-        Ok(Self { head, reason, route, inline: rest.0 })
+        Ok(Self { head, reason, provenance: Provenance { route, foreign_id }, inline: rest.0 })
     }
 
     /// Decodes the set-aside reason, if any.
@@ -239,7 +250,7 @@ pub(super) fn encode_row(
     key: &MessageKey,
     head: RowHeader,
     reason: Option<&SetAside>,
-    route: Option<&str>,
+    Provenance { route, foreign_id }: Provenance<'_>,
     inline: &[u8],
 ) {
     let start = out.len();
@@ -253,6 +264,9 @@ pub(super) fn encode_row(
     if route.is_some() {
         flags |= FLAG_HAS_ROUTE;
     }
+    if foreign_id.is_some() {
+        flags |= FLAG_HAS_FOREIGN_ID;
+    }
     out.reserve(HEAD_SIZE + inline.len());
     out.extend_from_slice(&[ROW_VERSION, flags]);
     out.extend_from_slice(&head.slices.to_be_bytes());
@@ -264,8 +278,8 @@ pub(super) fn encode_row(
     if let Some(reason) = reason {
         encode_reason(out, reason);
     }
-    if let Some(route) = route {
-        encode_text(out, route);
+    for text in route.into_iter().chain(foreign_id) {
+        encode_text(out, text);
     }
     let (head, texts) = out[start..].split_at_mut(HEAD_SIZE);
     let (checked, checksum) = head.split_at_mut(HEAD_CHECKED);
@@ -494,7 +508,7 @@ mod tests {
     fn the_row_layout_matches_the_documented_format() {
         let (key, head, _) = sample();
         let mut row = Vec::new();
-        encode_row(&mut row, &key, head, None, None, b"frame");
+        encode_row(&mut row, &key, head, None, Provenance::default(), b"frame");
         assert_eq!(row[..2], [1, 0xA2]);
         assert_eq!(row[2..4], [0, 0]);
         assert_eq!(row[4..8], [0, 0, 0, 5]);
@@ -506,22 +520,25 @@ mod tests {
     }
 
     #[test]
-    fn a_row_reads_back_with_its_reason_and_route() {
+    fn a_row_reads_back_with_its_reason_and_provenance() {
         let (key, head, why) = sample();
-        let mut row = Vec::new();
-        encode_row(&mut row, &key, head, Some(&why), Some("orders"), b"frame");
-        let read = Row::decode(&key, &row).unwrap();
-        assert_eq!(read.head, head);
-        assert_eq!(read.reason().unwrap(), Some(why));
-        assert_eq!(read.route, Some("orders"));
-        assert_eq!(read.inline, b"frame");
+        for (route, foreign_id) in [(Some("orders"), None), (Some("orders"), Some("order 7")), (None, Some("order 7"))]
+        {
+            let (mut row, provenance) = (Vec::new(), Provenance { route, foreign_id });
+            encode_row(&mut row, &key, head, Some(&why), provenance, b"frame");
+            let read = Row::decode(&key, &row).unwrap();
+            assert_eq!(read.head, head);
+            assert_eq!(read.reason().unwrap().as_ref(), Some(&why));
+            assert_eq!(read.provenance, provenance);
+            assert_eq!(read.inline, b"frame");
+        }
     }
 
     #[test]
     fn any_flipped_header_bit_or_wrong_key_is_detected() {
         let (key, head, why) = sample();
         let mut row = Vec::new();
-        encode_row(&mut row, &key, head, Some(&why), Some("orders"), b"");
+        encode_row(&mut row, &key, head, Some(&why), Provenance { route: Some("orders"), foreign_id: Some("7") }, b"");
         for bit in 0..row.len() * 8 {
             let mut changed = row.clone();
             changed[bit / 8] ^= 1 << (bit % 8);

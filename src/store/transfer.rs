@@ -3,7 +3,7 @@
 use std::future::Future;
 
 use super::request_queue::{FrameTest, Request};
-use super::{Enqueued, NewMessage, Position, QueueId, Store, StoreError, StoredMessage, answer, reader};
+use super::{Enqueued, NewMessage, Origin, Position, QueueId, Store, StoreError, StoredMessage, answer, reader};
 
 /// Why a message is in a dead-letter queue or a sub-queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,9 +171,9 @@ impl Store {
         reader::message(&self.writer.shared, queue, position)
     }
 
-    /// Returns the name of the route to MSMQ that stored the message at `position`, if its row shows one.
-    pub(crate) fn route_of(&self, queue: QueueId, position: Position) -> Result<Option<String>, StoreError> {
-        reader::route(&self.writer.shared, queue, position)
+    /// Returns the route to MSMQ that stored the message at `position`, and its publisher's id, if its row shows them.
+    pub(crate) fn origin_of(&self, queue: QueueId, position: Position) -> Result<Origin, StoreError> {
+        reader::origin(&self.writer.shared, queue, position)
     }
 
     /// Starts a new epoch, to which all later messages belong. Resolves to the epochs that may still have
@@ -222,18 +222,18 @@ impl Store {
         message: NewMessage,
         reason: Option<SetAside>,
     ) -> impl Future<Output = Result<Enqueued, StoreError>> + Send + use<> {
-        self.restore_routed(message, reason, None)
+        self.restore_routed(message, reason, Origin::default())
     }
 
-    /// Like [`Store::restore`], with the message's route.
+    /// Like [`Store::restore`], with the message's origin.
     pub(crate) fn restore_routed(
         &self,
         message: NewMessage,
         reason: Option<SetAside>,
-        route: Option<String>,
+        provenance: Origin,
     ) -> impl Future<Output = Result<Enqueued, StoreError>> + Send + use<> {
         let (done, outcome) = answer();
-        self.writer.shared.push(Request::Restore { message, reason, route, is_delivery: false, done });
+        self.writer.shared.push(Request::Restore { message, reason, provenance, is_delivery: false, done });
         outcome
     }
 
@@ -247,7 +247,7 @@ impl Store {
         self.writer.shared.push(Request::Restore {
             message,
             reason: Some(reason),
-            route: None,
+            provenance: Origin::default(),
             is_delivery: true,
             done,
         });

@@ -36,8 +36,8 @@
 use std::fmt;
 use std::io::{self, IsTerminal};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -50,6 +50,7 @@ pub(crate) use super::journal::SOCKET as JOURNAL_SOCKET;
 use super::journal::{self, Journal};
 use super::limit::{LogRateLimiter, RateLimitKey, SuppressedLines};
 use super::line::{Layout, LogLine, PROBLEM_EVENTS, Value};
+use super::naming::Namer;
 use super::repeats::Repeats;
 use super::route_levels::{RouteLevels, Subject};
 use super::sink::BackgroundSink;
@@ -113,6 +114,7 @@ pub fn layer(
         layout,
         rules: RwLock::new(Rules::new(None).into()),
         repeats: Mutex::default(),
+        namer: RwLock::default(),
         level: AtomicU8::new(rank(config.level)),
         quiet,
         limiter: Mutex::new(LogRateLimiter::new(config.repeat_limit)),
@@ -135,6 +137,11 @@ impl LogHandle {
         *self.0.rules.write() = Arc::new(rules);
         self.0.repeats.lock().set_routes(config.routes.len() + config.return_routes.len());
         tracing::callsite::rebuild_interest_cache();
+    }
+
+    /// Lets the lines name the machines and users that `namer` knows.
+    pub(crate) fn set_namer(&self, namer: Weak<dyn Namer>) {
+        *self.0.namer.write() = Some(namer);
     }
 
     /// Returns the current log level.
@@ -233,6 +240,10 @@ impl<S: Subscriber> Layer<S> for LogLayer {
             AT_EVERY_LEVEL.contains(&line.event.as_str())
         };
         if is_wanted {
+            let namer = self.0.namer.read().as_ref().and_then(Weak::upgrade);
+            if let Some(namer) = namer {
+                namer.add_to(&mut line);
+            }
             self.0.put(&line);
         }
         if let Some(mut alert) = warnings::alert_for(&line, is_shown)
@@ -263,6 +274,8 @@ struct Log {
     layout: Layout,
     rules: RwLock<Arc<Rules>>,
     repeats: Mutex<Repeats>,
+    /// Weak, because the log outlives the bridge.
+    namer: RwLock<Option<Weak<dyn Namer>>>,
     level: AtomicU8,
     quiet: &'static [&'static str],
     limiter: Mutex<LogRateLimiter>,

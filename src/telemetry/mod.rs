@@ -10,6 +10,7 @@ mod latency;
 mod limit;
 pub(crate) mod line;
 pub(crate) mod log;
+pub(crate) mod naming;
 pub(crate) mod pull;
 pub(crate) mod refusal_causes;
 mod repeats;

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
-use test_support::event_docs::{DOCUMENT, LEVELS, LogEventSchema, events_of_document, glossary};
+use test_support::event_docs::{DOCUMENT, LEVELS, LogEventSchema, NAMES, events_of_document, glossary};
 
 use super::{pages, sources};
 
@@ -65,6 +65,7 @@ fn every_field_is_in_the_glossary_and_nothing_else_is() {
     }
     // Add the fields that the log formatter and rate limiter write.
     used.extend(["ts", "level", "event", "message", "suppressed", "message_ids"].map(str::to_owned));
+    used.extend(NAMES.map(str::to_owned));
     assert_eq!(used, glossary());
 }
 

@@ -379,7 +379,7 @@ fn a_conversion_is_announced_and_a_backup_keeps_the_old_format() {
         let (setup, format) = (setup("q"), u64::from(state.as_bytes()[7] - b'0'));
         upgrade_fixtures::unpack(state, setup.path());
         let (config, file, store) = (setup.config(), setup.path().join("b.tar"), setup.path().join("state/store.redb"));
-        let (bytes, announcement) = (fs::read(&store).unwrap(), format!("from format {format} to format 4"));
+        let (bytes, announcement) = (fs::read(&store).unwrap(), format!("from format {format} to format 5"));
         assert!(succeeds(&config, &["check"]).contains(&announcement), "{state}");
         succeeds(&config, &["store", "backup", text(&file)]);
         assert!(fs::read(&store).unwrap() == bytes, "{state}: neither command changes the store");

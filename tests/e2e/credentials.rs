@@ -90,6 +90,26 @@ fn amqp_0_9_1_keeps_its_login_while_the_file_is_unusable_and_then_follows_it() {
 }
 
 #[test]
+fn amqp_0_9_1_takes_a_password_file_as_it_is_and_follows_it() {
+    const ODD: &str = "a/s3cret@%2F:?#";
+    let host = VirtualHost::new();
+    host.set_password(ODD);
+    let proxy = testkit::Proxy::to(host.broker.port()).unwrap();
+    let keys = password_file(proxy.port(), &host.name).replace("']", &format!("/{}']", host.name));
+    let declaring = format!("declare = true{}", route("orders", "", "orders", "", ""));
+    let (setup, mut secret, bridge) = start("amqp091", &keys, &declaring, &format!("{ODD}\n"));
+    until("the route runs", || status(&setup)["routes"][0]["state"] == "forwarding");
+
+    host.set_password(NEW);
+    secret.publish(&[("login", NEW)]);
+    proxy.drop_connections();
+    bridge.wait_for_events("connector_up", 2);
+    deliver(bridge.address, &[message("orders", 1)]);
+    runtime().block_on(async { Publisher::connect(&host.guest_uri()).await.take("orders", 1).await });
+    assert_rotated_once(bridge);
+}
+
+#[test]
 fn the_extra_connection_of_a_declaring_route_uses_the_rotated_password() {
     let host = VirtualHost::new();
     let runtime = runtime();

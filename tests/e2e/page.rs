@@ -53,6 +53,7 @@ fn the_page_fits_all_screen_sizes() {
     assert!(text(&mut browser, "body").contains("waits for Windows"));
     // Rates appear only once the page has seen some traffic.
     wait(&mut browser, "document.querySelector('#figures .number').innerText !== '–'");
+    wait(&mut browser, "document.querySelector('#senders tbody tr') !== null");
     for screen in [PHONE, TABLET, LAPTOP, DESKTOP, WALL] {
         browser.resize(screen).unwrap();
         let overflow = browser.evaluate("document.documentElement.scrollWidth - innerWidth").unwrap();
@@ -61,6 +62,7 @@ fn the_page_fits_all_screen_sizes() {
         assert_eq!(browser.evaluate(tables).unwrap(), "", "{screen:?}: wider than their place");
         // A few routes are never folded.
         assert_eq!(names(&mut browser, "#routes tr"), ["audit", "shipping", "invoices", "orders", "prices"]);
+        assert_eq!(names(&mut browser, "#senders tr")[0], "site01", "{screen:?}: the longest silent is always shown");
     }
     // Each problem is shown with its remedy.
     let attention = text(&mut browser, "#attention");
@@ -101,12 +103,14 @@ fn untrusted_text_is_escaped() {
         &mut browser,
         "document.querySelectorAll('#routes tbody tr').length >= 5 && document.querySelectorAll('#set-aside pre').length === 1",
     );
+    wait(&mut browser, "document.querySelector('#senders tbody tr') !== null");
     let places = [
         "#name",
         "#attention",
         "#routes",
         "#return-routes",
         "#destinations",
+        "#senders",
         "#set-aside",
         "#refusals",
         "#connectors",

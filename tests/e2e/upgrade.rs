@@ -126,14 +126,14 @@ fn state_from_a_later_version_is_left_untouched() {
         transaction.commit().unwrap();
         before
     };
-    assert_eq!(version(5), 4);
+    assert_eq!(version(6), 5);
     let output = mqbridge(&["run", "--config"]).arg(setup.config()).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
-        said.contains("written by a later version of mqbridge, in format 5; this version reads format 4"),
+        said.contains("written by a later version of mqbridge, in format 6; this version reads format 5"),
         "{said}"
     );
-    assert_eq!(version(4), 5);
+    assert_eq!(version(5), 6);
     assert!(setup.spawn().stop().success());
 }

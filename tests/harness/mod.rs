@@ -38,6 +38,7 @@ pub mod queue_admin;
 pub mod round_trip;
 pub mod sender;
 pub mod setup;
+pub mod sites;
 pub mod streaming_command;
 pub mod terminal;
 pub mod traffic;

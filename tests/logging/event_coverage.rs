@@ -40,6 +40,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("problem_continues", "tests/logging/volume.rs"),
     ("problem_closed", "tests/logging/volume.rs"),
     ("heartbeat", "tests/logging/volume.rs"),
+    ("sender_summary", "tests/logging/senders.rs"),
     ("message_ordered", "tests/logging/route_levels.rs"),
     ("tap_attached", "tests/e2e/tapping.rs"),
     ("accept_failed", "tests/e2e/bad_input.rs"),

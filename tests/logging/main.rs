@@ -19,6 +19,7 @@ mod pulling;
 mod rare_events;
 mod repairs;
 mod route_levels;
+mod senders;
 mod snippets;
 mod start;
 mod systemd;

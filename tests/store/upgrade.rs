@@ -84,7 +84,7 @@ fn every_message_of_every_earlier_version_is_there_in_its_order() {
         }
         block_on(store.close(true)).unwrap();
         drop(store);
-        assert_eq!(meta(&path)["version"], 4, "{name}: an earlier version must not open it any more");
+        assert_eq!(meta(&path)["version"], 5, "{name}: an earlier version must not open it any more");
         // Check again after the conversion.
         let store = Store::open(&path, state()).unwrap();
         for (queue, messages) in &expected {
@@ -164,7 +164,7 @@ fn a_store_of_a_later_version_keeps_its_messages_and_its_version() {
     let database = redb::Database::open(&path).unwrap();
     let transaction = database.begin_write().unwrap();
     let table = redb::TableDefinition::<&str, u64>::new("meta");
-    transaction.open_table(table).unwrap().insert("version", 5).unwrap();
+    transaction.open_table(table).unwrap().insert("version", 6).unwrap();
     transaction.commit().unwrap();
     drop(database);
     let (rows, written) = (meta(&path), Bytes::from(fs::read(&path).unwrap()));
@@ -172,7 +172,7 @@ fn a_store_of_a_later_version_keeps_its_messages_and_its_version() {
         let error = Store::open(&path, options()).unwrap_err().to_string();
         assert!(
             error.contains(
-                "the file was written by a later version of mqbridge, in format 5; this version reads format 4"
+                "the file was written by a later version of mqbridge, in format 6; this version reads format 5"
             ),
             "{error}"
         );

@@ -17,6 +17,7 @@ use crate::harness::metrics::{HttpEndpoint, expressions_of_dashboard};
 use crate::harness::orders_route::ORDERS;
 use crate::harness::pulled_orders::{pulling, windows};
 use crate::harness::setup::{RunningBridge, Setup, incoming, inward, route};
+use crate::harness::sites;
 use crate::harness::traffic::{express, message, send};
 
 /// Returns whether Prometheus is installed, and records a skip if it is not.
@@ -82,7 +83,7 @@ fn promtool_finds_nothing_wrong_with_alerts_configuration_and_dashboard_and_the_
         return;
     }
     assert!(promtool(&config(), &["check", "config", "prometheus.yml"], None).contains("SUCCESS"));
-    assert!(promtool(&config(), &["check", "rules", "alerts.yml"], None).contains("29 rules found"));
+    assert!(promtool(&config(), &["check", "rules", "alerts.yml"], None).contains("30 rules found"));
     assert!(promtool(&config(), &["test", "rules", "alerts.test.yml"], None).contains("SUCCESS"));
     // Substitute Grafana's variables, then wrap each expression in a rule so that `promtool` parses it.
     let expressions = expressions_of_dashboard().into_iter().filter(|text| !text.starts_with("label_values"));
@@ -96,12 +97,12 @@ fn promtool_finds_nothing_wrong_with_alerts_configuration_and_dashboard_and_the_
     assert!(promtool(directory.path(), &["check", "rules", "dashboard.yml"], None).contains("SUCCESS"));
 }
 
-/// Returns the names of the firing alerts.
-fn firing(prometheus: &PrivatePrometheus) -> Vec<String> {
+/// Returns the label `name` of each firing alert that has it.
+fn firing(prometheus: &PrivatePrometheus, name: &str) -> Vec<String> {
     let answer: Value = serde_json::from_str(&prometheus.ask("/api/v1/alerts").unwrap()).unwrap();
     let alerts = answer["data"]["alerts"].as_array().cloned().unwrap_or_default();
     let firing = alerts.iter().filter(|alert| alert["state"] == "firing");
-    firing.map(|alert| alert["labels"]["alertname"].as_str().unwrap().to_owned()).collect()
+    firing.filter_map(|alert| Some(alert["labels"][name].as_str()?.to_owned())).collect()
 }
 
 /// Starts Prometheus with the shipped alert rules, without their waiting times, and then `more_rules`.
@@ -124,7 +125,7 @@ async fn scraping(bridges: &[&HttpEndpoint], more_rules: &str) -> PrivatePrometh
 fn wait_for_alerts(prometheus: &PrivatePrometheus, what: &str, holds: impl Fn(&[String]) -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let names = firing(prometheus);
+        let names = firing(prometheus, "alertname");
         if holds(&names) {
             return;
         }
@@ -158,6 +159,27 @@ async fn prometheus_scrapes_the_bridge_and_alerts_on_a_broker_outage() {
     });
     drop(served);
     tokio::task::block_in_place(|| until("nobody answers", |names| names.iter().any(|name| name == "MqbridgeDown")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prometheus_names_the_one_silent_site_of_twelve_after_a_restart() {
+    if !is_there() {
+        return;
+    }
+    let setup = sites::setup("");
+    setup.set_forward(-2 * 86_400);
+    let bridge = setup.start().await;
+    sites::send_round(&bridge, 1, None).await;
+    setup.set_forward(0);
+    sites::send_round(&bridge, 2, Some(7)).await;
+    bridge.bridge.stop().await.unwrap();
+    let bridge = setup.start().await;
+    let served = HttpEndpoint::of(&bridge).await;
+    let prometheus = scraping(&[&served], "").await;
+    tokio::task::block_in_place(|| {
+        wait_for_alerts(&prometheus, "a silent site", |names| names.iter().any(|name| name == "MqbridgeSenderSilent"));
+        assert_eq!(firing(&prometheus, "sender"), ["site07"]);
+    });
 }
 
 /// Fires once Prometheus has seen both bridges, so that the silence of the other alerts means something.

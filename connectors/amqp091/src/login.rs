@@ -16,7 +16,7 @@ pub(crate) fn is_by_certificate(uri: &BrokerUri) -> bool {
 /// Returns what to do about a refused password.
 pub(crate) fn remedy(uri: &BrokerUri) -> &'static str {
     if uri.user().unwrap_or(DEFAULT_LOGIN) == DEFAULT_LOGIN && !uri.is_loopback() {
-        "put another user into the URI, because RabbitMQ admits guest only from its own machine"
+        "log in as another user, because RabbitMQ admits guest only from its own machine"
     } else {
         "correct the user name and password"
     }

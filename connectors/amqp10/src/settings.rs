@@ -48,9 +48,6 @@ pub enum ConfigError {
     /// TLS files are set, but a URI does not use TLS.
     #[error("tls files are set, but a URI does not begin with amqps://")]
     UnusedTls,
-    /// Both a URI and the `user` setting contain a login.
-    #[error("a URI contains a login and user is set as well; use only one of them")]
-    TwoLogins,
     /// Certificate login is requested without a client certificate.
     #[error("auth_mechanism=external logs in by certificate: it needs an amqps:// URI, tls.cert_file and tls.key_file")]
     NoCertificateForLogin,
@@ -85,7 +82,6 @@ impl Settings {
             Some(Mechanism::AmqPlain) => Err(ConfigError::AmqPlain),
             Some(Mechanism::External) if tls.client.is_none() => Err(ConfigError::NoCertificateForLogin),
             _ if !uri.is_tls() && (tls.ca_file.is_some() || tls.client.is_some()) => Err(ConfigError::UnusedTls),
-            _ if uri.user().is_some() && self.login.is_some() => Err(ConfigError::TwoLogins),
             _ => Ok(()),
         })
     }

@@ -105,6 +105,12 @@ impl BrokerUri {
         self.tls
     }
 
+    /// Replaces the login. [`expose`](Self::expose) does not show the new one.
+    #[must_use]
+    pub fn with_login(self, user: &str, password: Secret) -> Self {
+        Self { user: Some(user.to_owned()), password: Some(password), ..self }
+    }
+
     /// Returns the user name, if the URI has one.
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()

@@ -35,6 +35,7 @@ use crate::bridge::{Audience, BridgeView, Disclosure, RecentRefusal, RefusalStat
 use crate::config::{HttpConfig, QueueManagerConfig};
 use crate::telemetry::millis;
 use crate::telemetry::refusal_causes::explain_refusal;
+use crate::text::timestamp;
 
 /// The page's HTML.
 pub const HTML: &str = include_str!("page.html");
@@ -78,6 +79,7 @@ struct EndpointGates {
     status: BlockingReadGate,
     history: BlockingReadGate,
     set_aside: BlockingReadGate,
+    senders: BlockingReadGate,
 }
 
 /// The content of `status.json`.
@@ -125,6 +127,7 @@ impl Page {
             status: BlockingReadGate::new(),
             history: BlockingReadGate::new(),
             set_aside: BlockingReadGate::new(),
+            senders: BlockingReadGate::new(),
         };
         Self { view, clock, options, history, set_aside: Mutex::default(), turns }
     }
@@ -151,7 +154,7 @@ impl Page {
         let status = self.view.status(Audience::Anyone);
         let cause = |refusal: &RefusalStatus| Some((refusal.outcome.clone(), explain_refusal(&refusal.outcome)?.0));
         PageStatus {
-            at: timestamp(self.clock.unix_now()),
+            at: timestamp(self.clock.unix_now()).unwrap_or_default(),
             uptime_ms: millis(self.clock.now().since_start()),
             refused_lately: self.view.recent_refusals(),
             refusal_causes: status.refusals.iter().filter_map(cause).collect(),
@@ -191,6 +194,7 @@ pub(super) fn router(page: Arc<Page>) -> Router {
         .route("/icon.svg", file("image/svg+xml", ICON))
         .route("/status.json", get(status))
         .route("/history.json", get(history))
+        .route("/senders.json", get(senders))
         .route("/set-aside.json", get(set_aside))
         .route_layer(middleware::from_fn_with_state(Arc::clone(&page), guard))
         .with_state(page)
@@ -226,6 +230,11 @@ async fn guard(State(page): State<Arc<Page>>, request: Request, next: Next) -> R
 async fn status(State(page): State<Arc<Page>>) -> Response {
     let turn = page.turns.status.clone();
     read(&turn, move || serde_json::to_vec(&page.status()).map(Bytes::from)).await
+}
+
+async fn senders(State(page): State<Arc<Page>>) -> Response {
+    let turn = page.turns.senders.clone();
+    read(&turn, move || serde_json::to_vec(&page.view.senders()).map(Bytes::from)).await
 }
 
 async fn set_aside(State(page): State<Arc<Page>>) -> Response {
@@ -270,9 +279,4 @@ fn answer(kind: &'static str, body: impl Into<Body>) -> Response {
 fn failed(why: &impl fmt::Display) -> Response {
     tracing::warn!(event = "health_failed", reason = %why, "cannot produce data for the status page");
     StatusCode::INTERNAL_SERVER_ERROR.into_response()
-}
-
-fn timestamp(seconds: u64) -> String {
-    let seconds = i64::try_from(seconds).ok();
-    seconds.and_then(|seconds| jiff::Timestamp::from_second(seconds).ok()).map_or_else(String::new, |at| at.to_string())
 }

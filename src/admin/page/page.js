@@ -1,10 +1,10 @@
-// The status page of mqbridge. It polls status.json, history.json and set-aside.json, and renders them.
+// The status page of mqbridge. It polls status.json, history.json, senders.json and set-aside.json, and renders them.
 //
 // Values from the bridge (names, labels, reasons, addresses) are untrusted: they go only into text nodes and plain-text
 // attributes, and are never parsed as markup.
 const STATUS_EVERY_MS = 2000;
 const HIDDEN_EVERY_MS = 15000;
-// The polling interval of history.json and set-aside.json.
+// The polling interval of the other files.
 const SLOW_EVERY_MS = 10000;
 const PATIENCE_MS = 5000;
 // The page is marked as stale after this long without a response.
@@ -170,8 +170,9 @@ function byTrouble(rows, key, troubled) {
 }
 
 // Renders a table. A column is { head, title, cls, cell(row) }; `why(row)` returns an optional detail line below a row.
-// The rows for which `isTroubled(row)` holds are marked, and come first.
-function table(section, caption, columns, rows, key, { why, isTroubled } = {}) {
+// The rows for which `isTroubled(row)` holds are marked, and come first. If the rows are ranked, a phone shows
+// the first few instead.
+function table(section, caption, columns, rows, key, { why, isTroubled, isRanked } = {}) {
   let place = section.querySelector(':scope > .table');
   if (!place) {
     place = build(el('div', { class: 'table', tabindex: '0', role: 'region', 'aria-label': caption },
@@ -186,7 +187,7 @@ function table(section, caption, columns, rows, key, { why, isTroubled } = {}) {
 
   const troubled = new Set(isTroubled ? rows.filter(isTroubled) : []);
   const [first, others] = byTrouble(rows, (row) => `${section.id} ${key(row)}`, troubled);
-  const limit = Math.min(FIRST_ROWS, PHONE.matches && rows.length > FEW_ROWS ? first.length : rows.length);
+  const limit = Math.min(FIRST_ROWS, PHONE.matches && rows.length > FEW_ROWS ? (isRanked ? FEW_ROWS : first.length) : rows.length);
   const summary = `${troubled.size ? count(troubled.size) : 'None'} of ${count(rows.length)} ${troubled.size > 1 ? 'need' : 'needs'} attention.`;
   const drawn = fold(place, caption, first.concat(others), limit, isTroubled ? summary : null);
   place.hidden = drawn.length === 0;
@@ -296,6 +297,7 @@ function curve(filled, drawn, what, unit) {
 // ---- data from the bridge
 
 let status = null;
+let senders = [];
 let setAside = null;
 let setAsideAt = 0;
 let answeredAt = null;
@@ -313,8 +315,9 @@ const seriesKey = (subject, of) => `${subject} ${of}`;
 
 function counters(report) {
   const counted = new Map();
+  const delivered = new Map(report.balances.map((balance) => [balance.route, balance.delivered]));
   for (const route of report.routes) counted.set(seriesKey('route', route.name), [route.received_messages, route.confirmed_messages]);
-  for (const route of report.return_routes) counted.set(seriesKey('return-route', route.name), [route.received_messages, 0]);
+  for (const route of report.return_routes) counted.set(seriesKey('return-route', route.name), [route.received_messages, delivered.get(route.name) ?? 0]);
   for (const queue of report.outgoing) counted.set(seriesKey('destination', queue.destination), [0, queue.sent_messages]);
   return counted;
 }
@@ -397,6 +400,7 @@ function draw() {
   drawRoutes();
   drawReturnRoutes();
   drawDestinations();
+  drawSenders();
   drawSetAside();
   drawRefusals();
   drawConnectors();
@@ -462,14 +466,16 @@ function sumOf(rates) {
 function drawFigures() {
   const { routes, outgoing, sessions } = status;
   const into = sumOf(routes.map((route) => ratesOf('route', route.name)[1]));
-  const back = sumOf(outgoing.map((queue) => ratesOf('destination', queue.destination)[1]));
+  // The destinations also count acknowledgments. Routes with one destination each show all of its messages.
+  const sending = [...new Map(status.return_routes.map((route) => [route.destination === '{reply_to}' ? route.name : route.destination.toLowerCase(), route])).values()];
+  const back = sumOf(sending.map((route) => ratesOf('return-route', route.name)[1]));
   const waiting = routes.concat(outgoing);
   const messages = waiting.reduce((sum, queue) => sum + queue.queue_messages, 0);
   const oldest = Math.max(0, ...waiting.map((queue) => queue.queue_oldest_seconds));
   const failed = failedTotal();
   fill(byId('figures'),
     figure('From MSMQ', rate(into), into === null ? '' : '/s', false, total(routes, 'confirmed_messages')),
-    figure('To MSMQ', rate(back), back === null ? '' : '/s', false, total(outgoing, 'sent_messages')),
+    figure('To MSMQ', rate(back), back === null ? '' : '/s', false, sending.reduce((sum, route) => sum + ofBalance(route, 'delivered'), 0)),
     figure('Waiting', count(messages)),
     figure('Oldest waiting', messages ? span(oldest) : '–'),
     figure('Failed messages', count(failed), '', failed > 0),
@@ -480,7 +486,7 @@ function drawFigures() {
 // The same words and figures as in the route's line of mqbridge status.
 const ofBalance = (route, term) => status.balances.find((balance) => balance.route === route.name)?.[term] ?? 0;
 const failureColumns = [
-  { head: 'Failed', title: 'failed messages since startup that can be replayed', cls: 'num', cell: (route) => better0(ofBalance(route, 'kept')) },
+  { head: 'Failed', title: 'failed messages that can be replayed', cls: 'num', cell: (route) => better0(ofBalance(route, 'kept')) },
   { head: 'Discarded', title: 'since startup', cls: 'num', cell: (route) => better0(ofBalance(route, 'discarded')) },
 ];
 
@@ -562,7 +568,7 @@ function drawDestinations() {
   const columns = [
     { head: 'Queue', cls: 'name', cell: (queue) => code(queue.destination) },
     { head: 'State', cls: 'state-column', cell: (queue) => state(queue.state) },
-    { head: 'Sent', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (queue) => flow(ratesOf('destination', queue.destination)[1], queue.sent_messages) },
+    { head: 'Sent', below: 'total', title: `${RATE_AND_TOTAL}, including acknowledgments`, cls: 'num', cell: (queue) => flow(ratesOf('destination', queue.destination)[1], queue.sent_messages) },
     { head: 'Sent per second', cls: 'chart', cell: (queue) => curve(hourOf('destination', queue.destination, 1), null, 'messages sent per second', '/s') },
     { head: 'Waiting', cls: 'num', cell: (queue) => [count(queue.queue_messages), el('span', { class: 'sub' }, queue.queue_messages ? bytes(queue.queue_bytes) : '')] },
     { head: 'Oldest', cls: 'num', cell: (queue) => (queue.queue_messages ? span(queue.queue_oldest_seconds) : '–') },
@@ -576,6 +582,21 @@ function drawDestinations() {
   const why = (queue) => (queue.reason ? reasonLine(queue.reason, el('span', { class: 'quiet' }, ` · for ${span(queue.failing_for_s || 0)}, attempt ${count(queue.attempt)}`)) : null);
   if (rows.length) table(byId('destinations'), 'Outgoing queues to other machines', columns, rows, (queue) => queue.destination, { why, isTroubled });
   byId('destinations').hidden = rows.length === 0;
+}
+
+/** @returns {void} */
+function drawSenders() {
+  const columns = [
+    { head: 'Machine', cls: 'name', cell: (sender) => named(sender.name ?? sender.address ?? 'no name', code(sender.source_machine ?? '')) },
+    { head: 'Last message', cls: 'when', cell: (sender) => (sender.last_message_at ? when(sender.last_message_at, status.at) : 'never') },
+    { head: 'Accepted', title: 'since startup', cls: 'num', cell: (sender) => count(sender.accepted_messages) },
+    { head: 'Failed', title: 'since startup', cls: 'num', cell: (sender) => better0(sender.failed_messages) },
+    { head: 'Address', cls: 'when', cell: (sender) => code(sender.address ?? '–') },
+    { head: 'Routes', cls: 'text', cell: (sender) => name(sender.routes.join(', ') || '–') },
+    { head: 'Last signed by', cls: 'text', cell: (sender) => (sender.certificate ? named(sender.sender_name ?? sender.sender_id ?? 'no user', code(`MD5 ${sender.certificate}`)) : '–') },
+  ];
+  if (senders.length) table(byId('senders'), 'Machines that send messages', columns, senders, (sender) => sender.source_machine ?? sender.name, { isRanked: true });
+  byId('senders').hidden = senders.length === 0;
 }
 
 function bodyOf(message) {
@@ -593,7 +614,7 @@ function drawSetAside() {
     { head: 'When', cls: 'when', cell: (message) => when(message.at, status.at) },
     { head: 'Reason', cls: 'text reason', cell: (message) => [name(message.reason || '–'), el('span', { class: 'sub' }, message.class || '')] },
     { head: 'From', cls: 'text', cell: (message) => code(message.origin || '–') },
-    { head: 'Message', cls: 'text', cell: (message) => [code(message.message_id || (message.origin?.startsWith('route:') ? '–' : 'unreadable')), el('span', { class: 'sub' }, [message.delivery || '', message.encrypted ? ', encrypted' : ''])] },
+    { head: 'Message', cls: 'text', cell: (message) => [code(message.message_id || (message.origin?.startsWith('route:') ? '–' : 'unreadable')), message.foreign_id ? el('span', { class: 'sub' }, 'published as ', code(message.foreign_id)) : null, el('span', { class: 'sub' }, [message.delivery || '', message.encrypted ? ', encrypted' : ''])] },
     { head: 'Sent', cls: 'when', cell: (message) => when(message.sent_at, status.at) },
     { head: 'Size', cls: 'num', cell: (message) => bytes(message.bytes) },
   ];
@@ -662,7 +683,8 @@ function drawKeys() {
   const pair = (label, ...value) => el('div', null, el('dt', null, label), el('dd', null, value));
   const opened = cache.hits + cache.joined + cache.misses;
   fill(section.querySelector('dl'),
-    pair('Bodies decrypted', count(opened), `: ${plural(cache.hits + cache.joined, 'hit')}, ${plural(cache.misses, 'miss', 'misses')}`),
+    pair('Bodies decrypted', count(cache.decrypted_bodies)),
+    pair('Key lookups', count(opened), `: ${plural(cache.hits + cache.joined, 'hit')}, ${plural(cache.misses, 'miss', 'misses')}`),
     pair('Cache hit rate', opened ? `${Math.floor(((cache.hits + cache.joined) / opened) * 1000) / 10} %` : '–'),
     pair('RSA operations', count(cache.rsa_operations), cache.rsa_operations ? `, ${(cache.rsa_ms / cache.rsa_operations).toFixed(1)} ms each` : ''),
     pair('Cached keys', count(cache.keys), ` from ${plural(cache.machines, 'machine')}`),
@@ -733,6 +755,18 @@ async function askHistory() {
   }
 }
 
+/** @returns {Promise<void>} */
+async function askSenders() {
+  try {
+    ({ senders } = await ask('senders.json'));
+    draw();
+  } catch {
+    // The status poll already reports connection failures.
+  } finally {
+    setTimeout(askSenders, document.hidden ? 4 * HIDDEN_EVERY_MS : SLOW_EVERY_MS);
+  }
+}
+
 // Fetches set-aside.json when the message counts have changed, and otherwise at the slow interval.
 async function askSetAside() {
   const known = setAside && setAside.queues.reduce((sum, queue) => sum + queue.messages, 0);
@@ -745,6 +779,6 @@ async function askSetAside() {
   }
 }
 
-askStatus().finally(askHistory);
+askStatus().finally(askHistory).finally(askSenders);
 setInterval(drawAge, 1000);
 PHONE.addEventListener('change', draw);

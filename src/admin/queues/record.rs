@@ -34,6 +34,8 @@ struct Failure {
     /// Older versions ignore unknown fields only here, and must import failed messages after a downgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     route: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    foreign_id: Option<String>,
 }
 
 /// The header of a pulled message. It has its own field, so that `frame` is what Windows returned.
@@ -74,7 +76,7 @@ pub(crate) fn write(record: &Record) -> serde_json::Value {
 
 /// Encodes a record with the name of its queue.
 pub(super) fn write_from(record: &Record, queue: Option<String>) -> serde_json::Value {
-    let Record { priority, received_at, marks, reason, route, frame } = record;
+    let Record { priority, received_at, marks, reason, route, foreign_id, frame } = record;
     let (pulled, frame) = match PulledPacket::from_frame(frame) {
         Ok(PulledPacket { origin, lookup_id, arrived, packet }) => {
             (Some(PulledFrom { from: origin, lookup_id: lookup_id.to_string(), arrived }), packet)
@@ -86,7 +88,7 @@ pub(super) fn write_from(record: &Record, queue: Option<String>) -> serde_json::
         received_at: *received_at,
         marks: *marks,
         route: route.clone().filter(|_| reason.is_none()),
-        reason: reason.clone().map(|reason| Failure { reason, route: route.clone() }),
+        reason: reason.clone().map(|reason| Failure { reason, route: route.clone(), foreign_id: foreign_id.clone() }),
         pulled,
         queue,
         crc32: format!("{:08x}", crc32fast::hash(&frame)),
@@ -111,8 +113,14 @@ pub(super) fn read_with_queue(line: &[u8]) -> Result<(Record, Option<String>), R
     if priority > 7 || marks > 0xF {
         return Err(RecordError::OutOfRange);
     }
-    let (reason, route) = reason.map_or((None, route), |failure| (Some(failure.reason), failure.route));
-    if reason.iter().flat_map(|why| [&why.reason, &why.origin]).chain(&route).any(|text| text.len() > MAX_REASON_BYTES)
+    let (reason, route, foreign_id) =
+        reason.map_or((None, route, None), |it| (Some(it.reason), it.route, it.foreign_id));
+    if reason
+        .iter()
+        .flat_map(|why| [&why.reason, &why.origin])
+        .chain(&route)
+        .chain(&foreign_id)
+        .any(|text| text.len() > MAX_REASON_BYTES)
     {
         return Err(RecordError::ReasonTooLong);
     }
@@ -126,7 +134,7 @@ pub(super) fn read_with_queue(line: &[u8]) -> Result<(Record, Option<String>), R
             PulledPacket { origin, lookup_id, arrived, packet: frame.into() }.to_frame()
         }
     };
-    Ok((Record { priority, received_at, marks, reason, route, frame }, queue))
+    Ok((Record { priority, received_at, marks, reason, route, foreign_id, frame }, queue))
 }
 
 #[cfg(test)]
@@ -142,6 +150,7 @@ mod tests {
             marks: 0,
             reason: Some(reason),
             route: None,
+            foreign_id: None,
             frame: vec![0].into(),
         };
         assert!(read(write(&record(with(MAX_REASON_BYTES))).to_string().as_bytes()).is_ok());
@@ -156,7 +165,8 @@ mod tests {
     #[test]
     fn a_pulled_record_has_its_origin_beside_the_original_bytes() {
         let frame = test_support::queued_packet::stored("win01", u64::MAX, 7, &[0, 255, 10]);
-        let record = Record { priority: 0, received_at: 9, marks: 0, reason: None, route: None, frame };
+        let record =
+            Record { priority: 0, received_at: 9, marks: 0, reason: None, route: None, foreign_id: None, frame };
         let line = write(&record);
         assert_eq!((&line["frame"], &line["pulled"]["from"]), (&"AP8K".into(), &"win01".into()));
         let line = line.to_string();
@@ -170,8 +180,15 @@ mod tests {
     fn a_record_round_trips_and_a_damaged_one_is_refused() {
         let reason = RecordReason { origin: "q".to_owned(), class: 0xC004, reason: "\"why\"\n".to_owned(), at: 7 };
         for reason in [None, Some(reason)] {
-            let record =
-                Record { priority: 7, received_at: 9, marks: 0xF, reason, route: None, frame: vec![0, 255, 10].into() };
+            let record = Record {
+                priority: 7,
+                received_at: 9,
+                marks: 0xF,
+                reason,
+                route: None,
+                foreign_id: None,
+                frame: vec![0, 255, 10].into(),
+            };
             let line = write(&record).to_string();
             assert_eq!(read(line.as_bytes()).unwrap(), record);
             for (was, is, what) in [

@@ -1,5 +1,6 @@
 use msmq::wire::UserMessage;
 
+use crate::bridge::services::senders::Signer;
 use crate::security::{Authenticity, SenderIdentity, SignatureVersion};
 
 /// The authentication result of a message at arrival. It is stored with the message, because the directory may change
@@ -38,6 +39,12 @@ impl AuthenticationFlags {
             signature: proof.map(crate::security::VerifiedSignature::version),
             ..Self::default()
         }
+    }
+
+    /// Returns who has signed the message with these marks, if its signature or its certificate was checked.
+    pub(crate) fn signer(self, message: &UserMessage) -> Option<Signer> {
+        let is_registered = self.authenticated || self.certificate_checked;
+        (is_registered || self.certificate_verified).then(|| Signer::of(message, is_registered))?
     }
 
     /// Encodes the marks in the four bits that the store keeps.

@@ -87,7 +87,7 @@ impl BacklogWarnings<'_> {
             let Ok(head) = self.store.reader(id).next_routed(HEAD_MESSAGES, HEAD_BYTES) else { continue };
             let others = routes_to(routes.iter(), destination);
             let waiting = counted(self.store.depth(id).messages, "message");
-            for RoutedMessage { stored, route: recorded } in head {
+            for RoutedMessage { stored, route: recorded, .. } in head {
                 let Ok(message) = read_packet(&stored.frame) else { continue };
                 let demanding = match routes.iter().find(|route| recorded.as_ref() == Some(&route.name)) {
                     Some(own) => &[own][..],

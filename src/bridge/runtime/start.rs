@@ -49,6 +49,7 @@ use crate::bridge::services::peers::return_addresses::ReturnAddresses;
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::bridge::services::replay_command::ReplayCommand;
 use crate::bridge::services::route_state::RouteStates;
+use crate::bridge::services::senders::{Names, Senders};
 use crate::bridge::to_msmq::consuming::task::ConsumerFactory;
 use crate::bridge::to_msmq::preparing::PreparerParts;
 use crate::bridge::to_msmq::sending::{SenderContext, SenderTasks};
@@ -79,8 +80,9 @@ impl Bridge {
     pub async fn start(parts: BridgeParts) -> Result<Self, StartError> {
         let BridgeParts { config, guid, store, connectors, keyring, credentials, directory, clock, .. } = parts;
         check_connectors(&config, &connectors)?;
-        let decryptor = BodyDecryptor::from_config(&config, keyring, clock);
-        let services = Arc::new(services(store, &config, clock, parts.chance, &decryptor)?);
+        let (decryptor, names) =
+            (BodyDecryptor::from_config(&config, keyring, clock), Names::new(guid, directory.clone()));
+        let services = Arc::new(services(store, &config, clock, parts.chance, &decryptor, names)?);
         let routing = RoutingLayer::build(&services, &config, guid, directory.clone(), decryptor, credentials).await?;
         let (manager, switches) = (&config.queue_manager, StopSignals::new());
         let (ports, mut background) = (Ports::open(manager)?, JoinSet::new());
@@ -127,7 +129,7 @@ impl Bridge {
         }));
         internal.drop_orphaned_queues().await;
         internal.warn_of_orphaned_queues(|_| true);
-        view.spawn_tasks(&mut background, drain);
+        view.spawn_tasks(&mut background, locator.clone(), drain);
         background.spawn(write_overdue(services.store.clone(), routes.clone(), clock, drain.clone()));
         if let Some(objects) = DirectoryPoller::of(directory, &routes, &manager.name, guid, clock) {
             background.spawn(objects.run(drain.clone()));
@@ -409,9 +411,11 @@ fn services(
     clock: Clock,
     chance: fn() -> f64,
     decryptor: &BodyDecryptor,
+    names: Names,
 ) -> Result<Services, StartError> {
     store.reserve_for_short_queues();
     Ok(Services {
+        senders: Arc::new(Senders::load(&store, names)?),
         guid_senders: GuidSenders::load(&store)?,
         disk: DiskWatch::new(store.clone()),
         balances: Balances::new(store.clone(), clock),

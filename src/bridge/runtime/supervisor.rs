@@ -267,7 +267,11 @@ impl RouteSupervisor {
             services: Arc::clone(services),
             requests: requests.clone(),
             set_aside_handler,
-            admission: LateAdmission { checker: checker.clone(), max_message: acknowledger.admission.max_message() },
+            admission: LateAdmission {
+                checker: checker.clone(),
+                max_message: acknowledger.admission.max_message(),
+                senders: Some(Arc::clone(&services.senders)),
+            },
         }
     }
 

@@ -70,6 +70,10 @@ struct Books {
     discards: BTreeMap<(String, DiscardReason), u64>,
     /// How many messages were discarded for a full quota, and when the last one was.
     overflow: Option<(u64, Moment)>,
+    /// Whether the accounts have the messages that the shared queues held at the start.
+    has_earlier: bool,
+    /// How many of those have left before that.
+    earlier_released: u64,
 }
 
 impl Balances {
@@ -119,16 +123,41 @@ impl Balances {
         self.change(account, |tally| tally.correction = tally.correction.saturating_sub_unsigned(count as u64));
     }
 
-    /// Takes a message that has left a shared queue out of its account. One that was kept before the start is in none.
+    /// Takes a message that has left a shared queue out of its account.
     pub(crate) fn released(&self, account: Account, position: Position) {
-        let tallies = &mut self.books.lock().tallies;
+        let books = &mut *self.books.lock();
+        if !books.has_earlier && !self.store.is_new(position) {
+            books.earlier_released += 1;
+            return;
+        }
         // Its queue may have been created after it was kept.
-        let has_kept = tallies.get(&account).is_some_and(|tally| tally.kept > 0);
-        let tally = tallies.entry(if has_kept { account } else { Account::Route(String::new()) }).or_default();
-        if self.store.is_new(position) && tally.kept > 0 {
+        let has_kept = books.tallies.get(&account).is_some_and(|tally| tally.kept > 0);
+        let tally = books.tallies.entry(if has_kept { account } else { Account::Route(String::new()) }).or_default();
+        if tally.kept > 0 {
             tally.kept -= 1;
             tally.correction -= 1;
         }
+    }
+
+    /// Returns a number that changes when a message from before the start leaves a shared queue.
+    pub(crate) fn earlier_released(&self) -> u64 {
+        self.books.lock().earlier_released
+    }
+
+    /// Enters the messages that the shared queues held at the start. Returns `false`, and enters none, if
+    /// [`Self::earlier_released`] has changed since the count began.
+    pub(crate) fn enter_earlier(&self, counts: HashMap<Account, u32>, released: u64) -> bool {
+        let mut books = self.books.lock();
+        if books.earlier_released != released {
+            return false;
+        }
+        for (account, count) in counts {
+            let tally = books.tallies.entry(account).or_default();
+            tally.correction += i64::from(count);
+            tally.kept += u64::from(count);
+        }
+        books.has_earlier = true;
+        true
     }
 
     pub(super) fn discarded(&self, account: Account, route: &str, reason: DiscardReason) {

@@ -64,11 +64,14 @@ pub(crate) struct MessageIdentity {
     /// The MSMQ id, or the `message-id` of a delivery.
     pub(crate) id: Option<String>,
     pub(crate) label: Option<String>,
+    /// The id that the publisher has given a message for MSMQ.
+    pub(crate) foreign_id: Option<String>,
 }
 
 impl MessageIdentity {
     pub(crate) fn of(message: &UserMessage) -> Self {
-        Self { id: Some(message.id().to_string()), label: message.properties.label.as_ref().map(ToString::to_string) }
+        let label = message.properties.label.as_ref().map(ToString::to_string);
+        Self { id: Some(message.id().to_string()), label, foreign_id: None }
     }
 
     /// Reads as much as possible from any frame in the store.
@@ -76,7 +79,7 @@ impl MessageIdentity {
         if let Ok(delivery) = KeptDelivery::from_frame(frame) {
             return delivery.identity();
         }
-        let unreadable = |_| Self { id: pulled_id(frame).map(|id| id.to_string()), label: None };
+        let unreadable = |_| Self { id: pulled_id(frame).map(|id| id.to_string()), ..Self::default() };
         StoredPacket::read(frame).map_or_else(unreadable, |packet| Self::of(packet.message()))
     }
 }
@@ -92,6 +95,7 @@ impl Balances {
                 event = "message_discarded",
                 route,
                 message_id,
+                foreign_id = message.foreign_id,
                 label,
                 reason,
                 "a message was discarded: {}",
@@ -102,6 +106,7 @@ impl Balances {
                 event = "message_discarded",
                 route,
                 message_id,
+                foreign_id = message.foreign_id,
                 label,
                 reason,
                 "a message was discarded: {}",

@@ -146,7 +146,7 @@ pub(crate) fn identity_of(message: &IncomingMessage) -> MessageIdentity {
         Some(Value::Text(label)) => Some(label.clone()),
         _ => None,
     };
-    MessageIdentity { id: message.message_id.clone(), label }
+    MessageIdentity { id: message.message_id.clone(), label, foreign_id: None }
 }
 
 fn table(headers: &Headers) -> Table {

@@ -15,6 +15,7 @@ pub(super) mod queue_names;
 pub(super) mod reader_lock;
 pub(super) mod replay_command;
 pub(super) mod route_state;
+pub(super) mod senders;
 pub(super) mod store_fault;
 pub(super) mod stored;
 pub(super) mod stored_packet;
@@ -30,6 +31,7 @@ use self::disk_watch::DiskWatch;
 use self::guid_ids::GuidSenders;
 use self::replay_command::ReplayCommand;
 use self::route_state::RouteStates;
+use self::senders::Senders;
 use crate::store::Store;
 use crate::telemetry::Counters;
 
@@ -44,6 +46,7 @@ pub(crate) struct Services {
     pub(crate) states: RouteStates,
     pub(crate) cpu_pool: CpuPool,
     pub(crate) balances: Balances,
+    pub(crate) senders: Arc<Senders>,
     pub(crate) guid_senders: GuidSenders,
     pub(crate) replay: ReplayCommand,
 }

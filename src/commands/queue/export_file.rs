@@ -232,7 +232,15 @@ mod tests {
 
     fn record(number: u8) -> Value {
         let frame = vec![number; 100].into();
-        record::write(&Record { priority: 3, received_at: 1, marks: number & 0xF, reason: None, route: None, frame })
+        record::write(&Record {
+            priority: 3,
+            received_at: 1,
+            marks: number & 0xF,
+            reason: None,
+            route: None,
+            foreign_id: None,
+            frame,
+        })
     }
 
     fn export(path: &Path, count: u8) -> io::Result<(u64, u64)> {

@@ -60,7 +60,7 @@ pub(super) fn read(path: &Path, now: u64) -> Result<Option<Vec<Record>>, ImportF
             message.map_err(|why| damaged(index, why))?.base.priority()
         };
         // Any broker client may have published the packet, so its sender is not marked as verified.
-        Ok(Record { priority, received_at: now, marks: 0, reason: None, route: None, frame })
+        Ok(Record { priority, received_at: now, marks: 0, reason: None, route: None, foreign_id: None, frame })
     };
     parse(bytes)?.into_iter().enumerate().map(record).collect::<Result<_, ImportFileError>>().map(Some)
 }

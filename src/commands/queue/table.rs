@@ -85,6 +85,9 @@ fn row(row: &PeekedMessage) -> String {
         shown(&row.sent_at),
     );
     let _ = write_escaped!(out, "{id:<48}  {sent:<20}  {delivery:<13}  {:>9} bytes  {label:?}", row.bytes);
+    if let Some(id) = &row.foreign_id {
+        let _ = write_escaped!(out, "    published with message-id {id}");
+    }
     if row.class.is_some() || row.reason.is_some() {
         let from = row.origin.as_ref().map_or_default(|origin| format!(" from {origin}"));
         let reason = row.reason.as_ref().map_or_default(|reason| format!(": {reason}"));

@@ -9,7 +9,6 @@ pub(super) const KIND: BrokerKind = BrokerKind {
     brokers: "RabbitMQ",
     read,
     own_keys: &[],
-    typical_keys: &[],
     target: TargetForm::RoutingKey,
     why_no_declare: None,
     has_streams: true,
@@ -20,7 +19,7 @@ fn read(entry: &Section<'_>, machine: &str, secret_line: &mut Option<u32>) -> Co
     let uris = broker::read_uri_source(entry, remedy, secret_line);
     ConnectorConfig {
         broker: broker::read(entry, machine, uris),
-        login: None,
+        login: broker::read_password_login(entry, secret_line),
         protocol: Protocol::Amqp091,
         management: None,
     }

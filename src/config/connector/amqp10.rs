@@ -77,7 +77,6 @@ pub(super) const KIND: BrokerKind = BrokerKind {
     brokers: "a broker that needs AMQP 1.0",
     read,
     own_keys: &OTHER_LOGINS,
-    typical_keys: &["user"],
     target: TargetForm::Address,
     why_no_declare: Some("AMQP 1.0 has no standard way to create queues"),
     has_streams: false,

@@ -18,8 +18,6 @@ pub(crate) struct BrokerKind {
     pub(super) read: ReadSection,
     /// The keys that other kinds refuse with a pointer to this one.
     pub(super) own_keys: &'static [&'static str],
-    /// Further keys that suggest this kind when `type` is misspelled.
-    pub(super) typical_keys: &'static [&'static str],
     /// How a route names its target in the broker.
     pub(in crate::config) target: TargetForm,
     /// Why routes can't have `declare = true`; `None` if they can.
@@ -45,7 +43,7 @@ impl BrokerKind {
         } else if !entry.has("type") {
             entry.missing("type", &format!("write type = {}", Self::names(|_| true)));
         }
-        let is_likely = |kind: &&Self| kind.own_keys.iter().chain(kind.typical_keys).any(|key| entry.has(key));
+        let is_likely = |kind: &&Self| kind.own_keys.iter().any(|key| entry.has(key));
         KINDS.into_iter().find(is_likely).unwrap_or(KINDS[0])
     }
 

@@ -15,6 +15,8 @@ pub(crate) enum LoginError {
     NoKey,
     #[error("the URI or connection string has a user or key, and the section entra is set too; use only one of them")]
     TwoLogins,
+    #[error("a URI contains a login and user is set as well; use only one of them")]
+    UserAndUri,
     #[error("a token of Entra ID is sent only over TLS or to loopback; write amqps://")]
     Unencrypted,
 }
@@ -27,6 +29,8 @@ impl ConnectorConfig {
             Err(LoginError::WrongType)
         } else if has_entra && has_login {
             Err(LoginError::TwoLogins)
+        } else if has_login && self.login.is_some() {
+            Err(LoginError::UserAndUri)
         } else if has_entra && !uri.is_tls() && !broker.is_loopback() {
             Err(LoginError::Unencrypted)
         } else if uri.is_connection_string() && self.password().is_none() && !has_login && !has_entra {

@@ -1,9 +1,10 @@
-//! Finds the state directory and the control socket in a main file that may have other errors.
+//! Finds the state directory, the control socket and the settings of the log in a main file that may have other errors.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::config::main_file::process;
+use crate::config::main_file::process::LogConfig;
 use crate::config::reading::files;
 use crate::config::reading::problem::{Problem, Severity};
 use crate::config::reading::raw::{Context, Document};
@@ -19,6 +20,7 @@ pub(crate) struct StatePaths {
 /// What a main file says about the paths, and what is wrong with it.
 struct Reading {
     paths: StatePaths,
+    log: LogConfig,
     has_state_dir: bool,
     has_socket: bool,
     problems: Vec<Problem>,
@@ -29,6 +31,11 @@ struct Reading {
 /// another bridge's socket.
 pub fn control_socket(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
     Some(Reading::of(path, environment).filter(|reading| !reading.doubts_socket())?.paths.socket)
+}
+
+/// Returns `[log]`, with the defaults for its invalid keys.
+pub(crate) fn log_settings(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Option<LogConfig> {
+    Some(Reading::of(path, environment)?.log)
 }
 
 impl StatePaths {
@@ -56,6 +63,7 @@ impl Reading {
         root.finish();
         Some(Self {
             paths: StatePaths { directory: process.queue_manager.state_dir, socket: process.admin.socket },
+            log: process.log,
             problems: context.problems.take(),
             known: context.known.take(),
             has_state_dir: root.section("queue_manager").has("state_dir"),

@@ -95,6 +95,10 @@ impl FileDirectory {
 }
 
 impl Directory for FileDirectory {
+    fn in_memory(&self) -> Option<Arc<Snapshot>> {
+        Some(self.snapshot())
+    }
+
     fn user<'a>(&'a self, query: &'a UserQuery, _: CacheMode) -> BoxFuture<'a, Answer<User>> {
         self.answer(|snapshot| match &query.key {
             UserKey::Sid(sid) => snapshot.user_by_sid(sid),

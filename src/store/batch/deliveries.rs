@@ -4,6 +4,7 @@ use redb::WriteTransaction;
 
 use super::{Batch, QuotaMode, in_stream};
 use crate::store::engine_errors::DatabaseFailure;
+use crate::store::schema::Provenance;
 use crate::store::{
     DeliveryUpdate, Enqueued, NewDelivery, NewMessage, Position, StoreError, StoredDelivery, deliveries, schema,
 };
@@ -12,14 +13,15 @@ impl<'r> Batch<'_, 'r> {
     pub(super) fn store_delivery(
         &mut self,
         transaction: &WriteTransaction,
-        NewDelivery { message, route, record, request, is_retry }: &'r NewDelivery,
+        NewDelivery { message, route, foreign_id, record, request, is_retry }: &'r NewDelivery,
     ) -> Result<Result<StoredDelivery, StoreError>, DatabaseFailure> {
         if *is_retry
             && let Some((_, (_, position))) = deliveries::find(&transaction.open_table(schema::NOTES)?, record.number)?
         {
             return Ok(Ok(self.stored(message, position)));
         }
-        let stored = in_stream(message.stream.as_ref(), || self.store(message, QuotaMode::HighWater, Some(route)));
+        let provenance = Provenance { route: Some(route), foreign_id: foreign_id.as_deref() };
+        let stored = in_stream(message.stream.as_ref(), || self.store(message, QuotaMode::HighWater, provenance));
         let position = match stored {
             Ok(Enqueued::Stored(position)) => position,
             Ok(other) => return Ok(Err(StoreError::Disk(format!("unexpected outcome for a delivery: {other:?}")))),

@@ -7,7 +7,7 @@ use redb::ReadableTable;
 
 use super::{Batch, MessageHistory, QuotaMode, in_stream};
 use crate::store::engine_errors::DatabaseFailure;
-use crate::store::schema::{self, Row, RowHeader};
+use crate::store::schema::{self, Provenance, Row, RowHeader};
 use crate::store::{
     Change, Enqueued, IfFull, NewMessage, Position, QueueId, Reason, Requeue, Requeued, RetentionQueue, SetAside,
     StoreError, Transfer, TransferItem, Transferred,
@@ -80,9 +80,9 @@ impl<'r> Batch<'_, 'r> {
         message: &'r NewMessage,
         room: QuotaMode,
         reason: Option<&SetAside>,
-        route: Option<&str>,
+        provenance: Provenance<'_>,
     ) -> Result<Enqueued, StoreError> {
-        let past = MessageHistory { may_be_repeated: true, reason, route };
+        let past = MessageHistory { may_be_repeated: true, reason, provenance };
         in_stream(message.stream.as_ref(), || self.store_row(message, room, past))
     }
 
@@ -122,10 +122,13 @@ impl<'r> Batch<'_, 'r> {
         successor: &'r NewMessage,
         route: Option<&str>,
     ) -> Result<MoveResult, DatabaseFailure> {
-        if self.messages.get(&schema::message_key(from, position))?.is_none() {
+        let key = schema::message_key(from, position);
+        let foreign_id_in = |value: &[u8]| Some(Row::decode(&key, value).ok()?.provenance.foreign_id?.to_owned());
+        let Some(foreign_id) = self.messages.get(&key)?.map(|value| foreign_id_in(value.value())) else {
             return Ok(MoveResult::Gone);
-        }
-        if let Err(error) = self.store(successor, QuotaMode::Unlimited, route) {
+        };
+        let provenance = Provenance { route, foreign_id: foreign_id.as_deref() };
+        if let Err(error) = self.store(successor, QuotaMode::Unlimited, provenance) {
             return Ok(MoveResult::Failed(error));
         }
         self.remove(from, &[position])?;
@@ -146,12 +149,12 @@ impl<'r> Batch<'_, 'r> {
         let (repeated_below, mut outcome) = (self.writer_state.repeated_below, Ok(()));
         let (mut encoded, mut moved) = (Vec::new(), Vec::with_capacity(positions.len()));
         let taken = self.take_rows(from, positions, |position, row| match row {
-            Ok(Row { head, route, inline, .. }) => {
+            Ok(Row { head, provenance, inline, .. }) => {
                 let may_be_repeated = head.may_be_repeated || position.arrival < repeated_below;
                 let (key, start) = (schema::message_key(to, position), encoded.len());
                 let added = marks.iter().find(|(marked, _)| *marked == position).map_or(0, |(_, bits)| *bits);
                 let head = RowHeader { may_be_repeated, marks: head.marks | added, ..head };
-                schema::encode_row(&mut encoded, &key, head, None, route, inline);
+                schema::encode_row(&mut encoded, &key, head, None, provenance, inline);
                 moved.push((key, start..encoded.len()));
                 true
             }
@@ -232,7 +235,8 @@ impl<'r> Batch<'_, 'r> {
         let mut head = RowHeader { may_be_repeated, ..row.head };
         change(&mut head);
         let moved = Position { inverse_priority: position.inverse_priority, arrival };
-        self.put(schema::message_key(to, moved), head, why.as_ref(), route.or(row.route), row.inline);
+        let provenance = Provenance { route: route.or(row.provenance.route), ..row.provenance };
+        self.put(schema::message_key(to, moved), head, why.as_ref(), provenance, row.inline);
         Ok(MoveResult::Moved)
     }
 }

@@ -111,7 +111,7 @@ impl Copy<'_> {
             &key,
             RowHeader { may_be_repeated: true, ..row.head },
             reason.as_ref(),
-            row.route,
+            row.provenance,
             row.inline,
         );
         self.put(&MESSAGES, &key, &marked)

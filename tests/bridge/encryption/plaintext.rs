@@ -42,6 +42,7 @@ async fn pull(running: &RunningBridge, form: &QueueForm) {
         marks: 0,
         reason: None,
         route: None,
+        foreign_id: None,
         frame,
     };
     assert_eq!(running.import(ORDERS, &[record]).await.unwrap().messages, 1);

@@ -65,7 +65,7 @@ impl MonitoredBridge {
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let mut route_context =
             CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: Timestamp::now() };
-        let exit = status::run(&StatusArgs { config, json, keys: false }, &mut route_context).await;
+        let exit = status::run(&StatusArgs { config, json, keys: false, senders: false }, &mut route_context).await;
         assert_eq!(exit, Exit::Done, "{}", String::from_utf8_lossy(&err));
         String::from_utf8(out).unwrap()
     }

@@ -80,7 +80,15 @@ pub(super) fn frame(packet: &[u8]) -> Bytes {
 }
 
 pub(super) fn record(packet: &[u8]) -> Record {
-    Record { priority: 0, received_at: now().into(), marks: 0, reason: None, route: None, frame: frame(packet) }
+    Record {
+        priority: 0,
+        received_at: now().into(),
+        marks: 0,
+        reason: None,
+        route: None,
+        foreign_id: None,
+        frame: frame(packet),
+    }
 }
 
 /// Stores the packets in a queue as pulled messages.

@@ -20,6 +20,7 @@ use super::acknowledgments::send_as;
 use super::{TIMEOUT, pass, until};
 use crate::harness::bridge::{OPTIONS, arrived, message};
 use crate::harness::metrics::HttpEndpoint;
+use crate::harness::orders_route::replay;
 use crate::harness::setup::{RunningBridge, Setup, incoming, inward, route};
 use crate::harness::transactional_receiver::depth;
 
@@ -82,12 +83,16 @@ impl Site {
         self.wait(&format!("{messages} in {queue}"), async || self.depth(queue) == messages).await;
     }
 
-    async fn problems(&self) -> Vec<Value> {
+    async fn page(&self, path: &str) -> Value {
         let hosts = Hosts::new(crate::harness::bridge::config(self.setup.path()).queue_manager, Vec::new());
         let options = PageOptions { disclosure: Disclosure::Nothing, hosts };
         let page = Page::new(self.bridge.bridge.view(), Clock::start(), options);
-        let (_, status) = HttpEndpoint::with_page(&self.bridge, Some(Arc::new(page))).await.ask("/status.json").await;
-        serde_json::from_value(serde_json::from_str::<Value>(&status).unwrap()["problems"].take()).unwrap()
+        let (_, body) = HttpEndpoint::with_page(&self.bridge, Some(Arc::new(page))).await.ask(path).await;
+        serde_json::from_str(&body).unwrap()
+    }
+
+    async fn problems(&self) -> Vec<Value> {
+        serde_json::from_value(self.page("/status.json").await["problems"].take()).unwrap()
     }
 
     async fn wait_for_silence(&self) -> Value {
@@ -167,6 +172,24 @@ async fn the_messages_that_a_full_queue_refuses_fail_and_can_be_replayed() {
     site.windows.state().queue = QueueCondition::Open;
     assert_eq!(site.replay("back").await, 20);
     site.finish(0..20).await;
+}
+
+#[tokio::test]
+async fn a_refused_message_is_found_by_its_publishers_id_and_counts_as_failed_after_a_restart() {
+    let site = Site::start(QueueCondition::Full).await;
+    site.publish(4711..4712).await;
+    site.wait_for_depth(DEAD_LETTERS, 1).await;
+    let lines = thread_log::take_lines("message_not_delivered");
+    assert!(lines.iter().any(|line| line.contains(r#"foreign_id="4711""#)), "{lines:?}");
+
+    let site = site.restart().await;
+    site.bridge.wait_for_balance("back", [1, 0, 0, 1, 0]).await;
+    assert_eq!(site.bridge.peek(DEAD_LETTERS)[0].foreign_id.as_deref(), Some("4711"));
+    assert_eq!(site.page("/set-aside.json").await["queues"][0]["newest"][0]["foreign_id"], "4711");
+    let selector = Selector { filters: vec!["id=4711".parse().unwrap()], ..Selector::default() };
+    site.windows.state().queue = QueueCondition::Open;
+    assert_eq!(replay(&site.bridge.bridge, "back", selector).await.unwrap().messages, 1);
+    site.finish([4711]).await;
 }
 
 #[tokio::test]

@@ -16,12 +16,13 @@ use msmq::net::{Clock, DialError};
 use msmq::wire::{
     DeliveryMode, FormatName, Guid, MessageId, QueueField, SecurityHeader, SecurityItem, Sid, UserMessage,
 };
-use test_support::wait::until;
+use test_support::wait::{pass, until};
 
 use super::ber::entry;
-use super::fake_domain::{administrators, alice, but, domain, senders};
+use super::fake_domain::{administrators, alice, but, domain, manager, senders};
 use super::server::{FakeServer, ScriptedResponse};
 use crate::harness::bridge::{self, RunningBridge};
+use crate::harness::domain_objects::keys;
 use crate::harness::orders_route::{between, replay};
 use crate::harness::setup::{Builder, Setup};
 
@@ -164,6 +165,22 @@ async fn a_user_with_damaged_certificates_does_not_block_others() {
     let report = setup.bridge.view().status(mqbridge::internals::bridge::Audience::Operator);
     assert_eq!(report.routes.iter().map(|route| route.rejected_messages).collect::<Vec<_>>(), [1]);
     setup.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_sender_gets_its_name_from_the_domain_later_and_keeps_it_while_that_is_down() {
+    let server = FakeServer::new(but(|search| {
+        let is_asked_for = search.filter.windows(16).any(|window| window == source().to_wire());
+        is_asked_for.then(|| ScriptedResponse::Entries(vec![manager(&source(), &keys())]))
+    }));
+    let setup = LdapBridge::start(&server).await;
+    setup.send(1, &alice()).await.unwrap();
+    let name = |setup: &LdapBridge| setup.bridge.view().senders().senders[0].name.clone().map(|it| it.to_lowercase());
+    pass(Duration::from_secs(10)).await;
+    until("the name is known", || name(&setup).as_deref() == Some("win01")).await;
+    server.set_down(true);
+    let setup = setup.restart(&server, "").await;
+    assert_eq!(name(&setup).as_deref(), Some("win01"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

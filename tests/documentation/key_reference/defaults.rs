@@ -38,12 +38,16 @@ queue.path = 'bridge01\orders'
 
 /// The keys that need another configuration, by the starts of their paths, each with a table to put into `BASE`. The
 /// first match applies.
-const CONTEXTS: [(&str, &str); 16] = [
+const CONTEXTS: [(&str, &str); 17] = [
     ("main.connectors.rabbit.tls.key_file", "main.connectors.rabbit.tls = { cert_file = 'a' }"),
     ("main.connectors.rabbit.management.tls.key_file", "main.connectors.rabbit.management.tls = { cert_file = 'a' }"),
     (
         "main.connectors.rabbit.management.password",
         "main.connectors.rabbit.management = { url = 'https://a', user = 'a', password = 'a' }",
+    ),
+    (
+        "main.connectors.rabbit.password",
+        "main.connectors.rabbit = { type = 'amqp091', uris = ['amqps://a'], user = 'a', password_file = 'a' }",
     ),
     (
         "main.connectors.bus.password",

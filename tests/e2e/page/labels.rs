@@ -13,7 +13,8 @@ use crate::harness::sender::{deliver, message};
 use crate::harness::setup::Setup;
 
 const SECRET: &str = "Salary";
-const PATHS: [&str; 6] = ["/status.json", "/set-aside.json", "/history.json", "/metrics", "/readyz", "/livez"];
+const PATHS: [&str; 7] =
+    ["/status.json", "/senders.json", "/set-aside.json", "/history.json", "/metrics", "/readyz", "/livez"];
 
 struct HttpFixture {
     setup: Setup,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use mqbridge::internals::admin::page::{EVERY, HTML, History, ICON, KEPT, PageStatus, SCRIPT, STYLE, SetAside};
-use mqbridge::internals::bridge::Status;
+use mqbridge::internals::bridge::{SenderList, SenderStatus, Status};
 use msmq::Moment;
 use serde_json::{Value, json};
 
@@ -94,6 +94,7 @@ fn answer(mut stream: TcpStream, scene: &Mutex<StatusScenario>, passed: Duration
             ("application/json", status.to_string())
         }
         "/history.json" => ("application/json", serde_json::to_string(&hour().since(0)).unwrap()),
+        "/senders.json" => ("application/json", json!(senders(scene)).to_string()),
         "/set-aside.json" => ("application/json", set_aside(scene).to_string()),
         _ => return,
     };
@@ -401,6 +402,28 @@ fn problems(scene: StatusScenario, status: &Value) -> Value {
     problems.into()
 }
 
+fn senders(scene: StatusScenario) -> SenderList {
+    let site = |number: u8| SenderStatus {
+        name: Some(format!("site{number:02}")),
+        address: Some([10, 20, 0, number].into()),
+        source_machine: Some(format!("c778ca24-7c5a-4060-80c0-aeee428d53{number:02x}")),
+        last_message_at: Some(format!("2026-11-30T03:{number:02}:00Z")),
+        accepted_messages: 40_211 * u64::from(number),
+        failed_messages: u64::from(number == 3),
+        routes: vec!["orders".to_owned(), "invoices".to_owned()],
+        sender_name: Some(format!(r"CORP\lab{number:02}")),
+        certificate: Some(format!("5d41402abc4b2a76b9719d911017c5{number:02x}")),
+        ..SenderStatus::default()
+    };
+    let mut senders: Vec<_> = (1..=12).map(site).collect();
+    senders[0].last_message_at = Some("2026-11-28T17:02:11Z".to_owned());
+    senders.push(SenderStatus { name: Some("wms01".to_owned()), ..SenderStatus::default() });
+    if scene == StatusScenario::Hostile {
+        (senders[0].name, senders[0].sender_name) = (Some(HOSTILE.to_owned()), Some(HOSTILE.to_owned()));
+    }
+    SenderList { senders }
+}
+
 fn replay(queue: &str) -> String {
     let route = queue.strip_prefix(r"private$\").and_then(|name| name.split(';').next());
     let name = if queue.starts_with("system$;") { Some("failed") } else { route };
@@ -429,7 +452,7 @@ fn set_aside(scene: StatusScenario) -> Value {
     ];
     if scene == StatusScenario::Hostile {
         let message = &mut queues[0]["newest"][0];
-        for field in ["message_id", "class", "reason", "origin", "label"] {
+        for field in ["message_id", "foreign_id", "class", "reason", "origin", "label"] {
             message[field] = json!(HOSTILE);
         }
         message["body"] = json!({ "form": "text", "shown": HOSTILE, "bytes": 1000, "is_cut": true });

@@ -39,4 +39,3 @@ fn the_dialect_and_the_jms_options_are_checked_and_shown() {
         assert!(shown.contains(expected), "{line}\n{shown}");
     }
 }
-

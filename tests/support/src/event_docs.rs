@@ -7,6 +7,8 @@ use std::sync::LazyLock;
 use serde_json::Value;
 
 pub const DOCUMENT: &str = "docs/events.md";
+/// The fields that the log can add to any line that has a GUID or a SID.
+pub const NAMES: [&str; 3] = ["source_name", "sender_name", "queue_machine"];
 pub const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 /// The levels and fields of a log event, from the code or from the manual.
@@ -66,7 +68,7 @@ pub fn compare(name: &str, line: &Value, row: &LogEventSchema) -> Vec<String> {
     for field in row.always.difference(&fields) {
         faults.push(format!("{name} may lack {field}: write it in parentheses"));
     }
-    for field in fields.difference(&row.fields()) {
+    for field in fields.difference(&row.fields()).filter(|field| !NAMES.contains(&field.as_str())) {
         faults.push(format!("{name} has {field}"));
     }
     for (field, value) in line.as_object().unwrap() {

@@ -24,6 +24,7 @@ pub(super) fn write(status: &Status) -> String {
     queues(&mut text, status);
     outward(&mut text, status);
     sessions(&mut text, status);
+    senders(&mut text, status);
     security(&mut text, status);
     connectors_and_directory(&mut text, status);
     store(&mut text, status);
@@ -209,6 +210,12 @@ fn sessions(text: &mut PrometheusWriter, status: &Status) {
          minutes.";
     text.family("mqbridge_clock_skew_seconds", help)
         .by("direction", [("ahead", status.metrics.skew.ahead), ("behind", status.metrics.skew.behind)]);
+}
+
+fn senders(text: &mut PrometheusWriter, status: &Status) {
+    let help = "When the last message of a machine with a name was accepted, in Unix seconds; 0 if none was.";
+    let times = status.metrics.senders.iter().map(|sender| (sender.name.as_str(), sender.last_message.unwrap_or(0)));
+    text.family("mqbridge_sender_last_message_time_seconds", help).by("sender", times);
 }
 
 fn security(text: &mut PrometheusWriter, status: &Status) {

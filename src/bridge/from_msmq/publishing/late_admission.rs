@@ -1,6 +1,8 @@
 //! Admits the messages that are checked only when they are published. Pulled ones are stored unchecked, so that a refused
 //! one keeps its place in the order and its bytes.
 
+use std::sync::Arc;
+
 use msmq::wire::{MessageId, UserMessage};
 
 use crate::bridge::encryption::decryptor::DecryptionRequester;
@@ -9,6 +11,7 @@ use crate::bridge::routes::rejection::{RefusalCode, Rejection};
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::bridge::security_checks::diagnosis::{RefusalDiagnosis, shortened};
 use crate::bridge::security_checks::{NotAdmitted, Occasion, SecurityChecker, SessionLiveness};
+use crate::bridge::services::senders::Senders;
 use crate::bridge::services::stored_packet::PulledMessage;
 use crate::bridge::translate::sender_id;
 use crate::telemetry::Counters;
@@ -20,6 +23,8 @@ pub(crate) struct LateAdmission {
     pub(crate) checker: SecurityChecker,
     /// `queue_manager.max_message`.
     pub(crate) max_message: u32,
+    /// Gets the signers. A dry run has `None`.
+    pub(crate) senders: Option<Arc<Senders>>,
 }
 
 /// Why such a message is not published.
@@ -55,7 +60,7 @@ impl LateAdmission {
             Rejection::TooLarge { size, limit }
         } else {
             match self.checker.examine_pulled(message, marks, route).await {
-                Ok(marks) => return Ok(marks),
+                Ok(marks) => return Ok(self.verified(message, marks)),
                 Err(NotAdmitted::Later(reason)) => return Err(NotForwarded::Later(reason)),
                 Err(NotAdmitted::Refused(rejection)) => rejection,
             }
@@ -74,10 +79,17 @@ impl LateAdmission {
         let checker = self.checker.on(Occasion::Replay { received_at, marks, has_passed_lists: true });
         let (_open, mut session) = SessionLiveness::begin();
         match checker.examine(message, route, DecryptionRequester::Route, &mut session).await {
-            Ok(result) => Ok(result.marks),
+            Ok(result) => Ok(self.verified(message, result.marks)),
             Err(NotAdmitted::Later(reason)) => Err(NotForwarded::Later(reason)),
             Err(NotAdmitted::Refused(rejection)) => Err(refused(&rejection, message, route)),
         }
+    }
+
+    fn verified(&self, message: &UserMessage, marks: AuthenticationFlags) -> AuthenticationFlags {
+        if let Some((senders, signer)) = self.senders.as_ref().zip(marks.signer(message)) {
+            senders.verified(message.id().source, signer);
+        }
+        marks
     }
 }
 

@@ -165,6 +165,9 @@ impl SetAsideHandler {
     }
 
     fn note_refusal(&self, undeliverable: &UndeliverableMessage, queue: Option<&str>) {
+        if let Some(id) = undeliverable.id {
+            self.services.senders.failed(id.source, None, Some(&self.route.config.name));
+        }
         if let Some(refusal) = &undeliverable.refusal {
             refusal.report(&self.route, &self.services.counters, queue);
         }

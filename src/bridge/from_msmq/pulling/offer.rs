@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use msmq::net::Clock;
 use msmq::wire::{Guid, MessageId, UserHeader};
 use tokio::sync::mpsc;
 
@@ -25,7 +24,7 @@ pub(super) type Settlement = (Ticket, Result<(), String>);
 /// Offers the messages of one route.
 pub(super) struct Offers<'a> {
     route: &'a Arc<RouteEntry>,
-    services: &'a Services,
+    services: &'a Arc<Services>,
     /// Identifies the queue on Windows.
     source: Guid,
     /// The source of the ids that the store reserves. After a crash it marks all messages in a reserved range.
@@ -41,7 +40,7 @@ pub(super) struct Offers<'a> {
 impl<'a> Offers<'a> {
     pub(super) fn new(
         route: &'a Arc<RouteEntry>,
-        services: &'a Services,
+        services: &'a Arc<Services>,
         is_exclusive: bool,
     ) -> (Self, mpsc::UnboundedReceiver<Settlement>) {
         let (settlements, receiver) = mpsc::unbounded_channel();
@@ -73,7 +72,7 @@ impl<'a> Offers<'a> {
     }
 
     pub(super) fn offer(&mut self, ticket: Ticket, pulled: &PulledPacket, may_be_repeated: bool) {
-        let Services { store, clock, .. } = self.services;
+        let Services { store, clock, .. } = &**self.services;
         let (now, counters) = (clock.unix_now(), &self.route.counters);
         counters.pull.pulled(now.saturating_sub(pulled.arrived.into()));
         let key = duplicate_key(self.source, pulled);
@@ -86,7 +85,7 @@ impl<'a> Offers<'a> {
         };
         let waiter = Box::new(PulledMessage {
             route: Arc::clone(self.route),
-            clock: *clock,
+            services: Arc::clone(self.services),
             id: pulled.message_id(),
             kind: kind_of(&pulled.packet),
             size: pulled.packet.len(),
@@ -126,7 +125,7 @@ fn kind_of(packet: &[u8]) -> Kind {
 
 struct PulledMessage {
     route: Arc<RouteEntry>,
-    clock: Clock,
+    services: Arc<Services>,
     id: Option<MessageId>,
     kind: Kind,
     size: usize,
@@ -144,8 +143,12 @@ impl PulledMessage {
 
 impl OfferCallback for PulledMessage {
     fn taken(&mut self, position: Position) {
+        let Services { clock, senders, .. } = &*self.services;
         self.route.counters.received(self.kind, self.size);
-        self.route.counters.latency.stored(position.arrival(), self.clock.now());
+        self.route.counters.latency.stored(position.arrival(), clock.now());
+        if let Some(id) = self.id {
+            senders.accepted(id.source, None, &self.route.config.name, None, clock.unix_now());
+        }
         tracing::debug!(
             event = "message_pulled", route = %self.route.config.name, queue = %self.route.queue_name,
             message_id = self.id.map(tracing::field::display), "pulled message is in its queue"

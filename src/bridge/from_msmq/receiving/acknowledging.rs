@@ -10,6 +10,7 @@ use super::log_events::MessageLogFields;
 use super::refusal_report::{Keeping, RefusalReport};
 use crate::bridge::encryption::decrypted::DecryptedBodyGuard;
 use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::services::Services;
 use crate::bridge::tracking::acks::delayed_acks::DelayedAckSlot;
@@ -34,6 +35,7 @@ pub(super) struct OfferDetails {
     pub(super) route: Arc<RouteEntry>,
     pub(super) message: Box<UserMessage>,
     pub(super) decrypted: Option<ClearBody>,
+    pub(super) marks: AuthenticationFlags,
     pub(super) size: usize,
     pub(super) peer: Peer,
     pub(super) stream: Stream,
@@ -80,7 +82,8 @@ impl PendingAck {
 
 impl OfferCallback for OfferedMessage {
     fn taken(&mut self, position: Position) {
-        let Some(OfferDetails { route, message, decrypted, size, peer, stream, services, .. }) = self.details.take()
+        let Some(OfferDetails { route, message, decrypted, marks, size, peer, stream, services, .. }) =
+            self.details.take()
         else {
             return;
         };
@@ -92,7 +95,9 @@ impl OfferCallback for OfferedMessage {
         };
         route.counters.received(kind, size);
         route.counters.latency.stored(position.arrival(), services.clock.now());
-        let age = || services.clock.unix_now().abs_diff(u64::from(message.user.sent_time));
+        let (now, signer) = (services.clock.unix_now(), marks.signer(&message));
+        services.senders.accepted(message.id().source, Some(peer.address.ip()), &route.config.name, signer, now);
+        let age = || now.abs_diff(u64::from(message.user.sent_time));
         services.counters.refusal_causes.note_arrival(peer.address.ip(), age);
         if tracing::enabled!(tracing::Level::DEBUG, event) {
             MessageLogFields::of(&message, peer).stored(&route.config.name);

@@ -210,7 +210,7 @@ impl Ingress {
         let (id, reply) = (message.id(), self.reply(Some(&route), &message, peer, sequence, verdict));
         let (stream, services) = (stream.clone(), Arc::clone(&self.services));
         let decrypted = decrypted.filter(|_| writing != WritePolicy::AtOnce);
-        let details = Some(OfferDetails { route, message, decrypted, size, peer, stream, keeping, services });
+        let details = Some(OfferDetails { route, message, decrypted, marks, size, peer, stream, keeping, services });
         self.services.store.offer(Offer {
             message: new,
             id,

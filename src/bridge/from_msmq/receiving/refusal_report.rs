@@ -52,6 +52,7 @@ impl RefusalReport {
         let account = self.route.as_ref().map_or(Account::Route(String::new()), |route| Account::Queue(route.queue));
         if letter != LetterOutcome::Duplicate {
             services.balances.accepted(account.clone());
+            services.senders.failed(id.source, Some(peer.address.ip()), route);
         }
         if letter == LetterOutcome::Stored {
             services.balances.kept(account.clone(), 1);

@@ -77,7 +77,11 @@ impl Explainer {
     pub(crate) fn rehearsal(&self, route: &str) -> Option<Rehearsal> {
         let dry_run = DryRun {
             route: Arc::clone(self.admission.routes().by_name(route)?),
-            admission: LateAdmission { checker: self.checker.clone(), max_message: self.admission.max_message() },
+            admission: LateAdmission {
+                checker: self.checker.clone(),
+                max_message: self.admission.max_message(),
+                senders: None,
+            },
             requests: Requests::empty(),
             cpu_pool: self.cpu_pool.clone(),
             clock: self.clock,

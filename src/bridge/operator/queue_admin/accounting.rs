@@ -1,16 +1,64 @@
 //! Enters what an operator did to messages into the balances of their routes.
 
-use msmq::wire::MessageClass;
+use std::collections::HashMap;
+use std::time::Duration;
 
-use super::QueueAdmin;
+use msmq::net::Stop;
+use msmq::wire::MessageClass;
+use tokio::task::spawn_blocking;
+
 use super::naming::{QueueKind, ResolvedQueue};
 use super::origin::RouteRecord;
+use super::selection::Selection;
+use super::{QueueAdmin, QueueError};
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::store::{QueueId, RoutedMessage, SetAside};
 
+/// The pause before the earlier failed messages are counted again.
+const RECOUNT_DELAY: Duration = Duration::from_secs(5);
+
 impl QueueAdmin {
+    /// Enters the failed messages that the shared queues held at the start into the balances of their routes. The start
+    /// does not wait for that, because there can be millions. Ends only with `stop`.
+    pub(crate) async fn count_earlier_failures(self, mut stop: Stop) {
+        let count = async {
+            loop {
+                let released = self.services.balances.earlier_released();
+                // The store reports its own failure.
+                if self
+                    .earlier_failures()
+                    .await
+                    .is_ok_and(|counts| self.services.balances.enter_earlier(counts, released))
+                {
+                    return std::future::pending().await;
+                }
+                self.services.clock.sleep(RECOUNT_DELAY).await;
+            }
+        };
+        tokio::select! {
+            () = count => {}
+            () = stop.requested() => {}
+        }
+    }
+
+    async fn earlier_failures(&self) -> Result<HashMap<Account, u32>, QueueError> {
+        let mut counts = HashMap::new();
+        let is_shared = |queue: &ResolvedQueue| queue.kind == QueueKind::DeadLetter;
+        for queue in self.failed_queues().into_iter().filter(|it| is_shared(it) && self.store.depth(it.id).messages > 0)
+        {
+            let mut selection = self.select_in(queue, Vec::new())?;
+            selection.skip_frames();
+            let mut has_more = true;
+            while has_more {
+                let step = move || selection.count_earlier(&mut counts).map(|has_more| (has_more, selection, counts));
+                (has_more, selection, counts) = spawn_blocking(step).await.map_err(|_| QueueError::Stopping)??;
+            }
+        }
+        Ok(counts)
+    }
+
     /// Counts a message that has left its queue, unless it stays with the route whose queue is `to`. The store counts it
     /// where it enters the queue of a route.
     pub(super) fn count_removed(&self, from: &ResolvedQueue, message: &RoutedMessage, to: Option<QueueId>) {
@@ -51,12 +99,15 @@ impl QueueAdmin {
         let account = self.failure_account(queue, message.stored.reason.as_ref(), message.route.as_deref());
         let route = self.route_of_account(&account);
         balances.accepted(account.clone());
-        let identity = MessageIdentity::of_frame(&message.stored.frame);
+        let identity = MessageIdentity {
+            foreign_id: message.foreign_id.clone(),
+            ..MessageIdentity::of_frame(&message.stored.frame)
+        };
         balances.discard(account, route.as_deref(), &identity, DiscardReason::Purged);
     }
 
     /// Takes a refused message out of the problem that reports its refusal.
-    fn release_refusal(&self, from: &ResolvedQueue, RoutedMessage { stored, route }: &RoutedMessage) {
+    fn release_refusal(&self, from: &ResolvedQueue, RoutedMessage { stored, route, .. }: &RoutedMessage) {
         let Some(why) = stored.reason.as_ref().filter(|_| route.is_none() && self.store.is_new(stored.position)) else {
             return;
         };
@@ -80,5 +131,19 @@ impl QueueAdmin {
             RouteRecord::Queue(origin) if !had_no_route => self.services.balances.account_of(origin),
             RouteRecord::Queue(_) | RouteRecord::Missing(_) => Account::Route(String::new()),
         }
+    }
+}
+
+impl Selection {
+    /// Counts the next messages that have failed before the start, and returns whether there may be more.
+    fn count_earlier(&mut self, counts: &mut HashMap<Account, u32>) -> Result<bool, QueueError> {
+        let Some(queue) = self.read()? else { return Ok(false) };
+        while let Some(RoutedMessage { stored, route, .. }) = self.pop(&queue)? {
+            if !self.admin.store.is_new(stored.position) {
+                let account = self.admin.failure_account(&queue, stored.reason.as_ref(), route.as_deref());
+                *counts.entry(account).or_default() += 1;
+            }
+        }
+        Ok(true)
     }
 }

@@ -13,7 +13,7 @@ use super::selection::{Purpose, Selection};
 use super::{QueueAdmin, QueueError, Selector, decode};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
-use crate::store::{Enqueued, NewMessage, Position, RoutedMessage, SetAside, StoredMessage, Stream};
+use crate::store::{Enqueued, NewMessage, Origin, Position, RoutedMessage, SetAside, StoredMessage, Stream};
 
 /// An exported message, with all the metadata that the store has for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,8 @@ pub struct Record {
     pub reason: Option<RecordReason>,
     /// The route to MSMQ that has stored it.
     pub route: Option<String>,
+    /// The id that its publisher has given it.
+    pub foreign_id: Option<String>,
     /// The packet, exactly as it was received. That of a pulled message follows a header with its origin.
     pub frame: Bytes,
 }
@@ -53,7 +55,7 @@ impl RecordReason {
 }
 
 impl Record {
-    fn of(RoutedMessage { stored, route }: RoutedMessage) -> Self {
+    fn of(RoutedMessage { stored, route, foreign_id }: RoutedMessage) -> Self {
         Self {
             priority: stored.position.priority(),
             received_at: stored.received_at,
@@ -65,6 +67,7 @@ impl Record {
                 at,
             }),
             route,
+            foreign_id,
             frame: stored.frame,
         }
     }
@@ -198,7 +201,7 @@ impl Import {
             match self.fitting(&mut record, route.as_deref()).await {
                 Ok(packet) => {
                     let is_new = packet.as_ref().is_none_or(|packet| self.known.note(packet.message()));
-                    let Record { priority, received_at, marks, reason, frame, .. } = record;
+                    let Record { priority, received_at, marks, reason, foreign_id, frame, .. } = record;
                     let reason = self.reason(reason, &frame, packet.as_ref());
                     let message = NewMessage {
                         marks,
@@ -209,7 +212,8 @@ impl Import {
                     let route = route.filter(|_| {
                         matches!(self.queue.kind, QueueKind::DeadLetter | QueueKind::Outgoing | QueueKind::Sent)
                     });
-                    let outcome = self.queues.store.restore_routed(message, reason.clone(), route.clone());
+                    let origin = Origin { foreign_id: foreign_id.filter(|_| route.is_some()), route: route.clone() };
+                    let outcome = self.queues.store.restore_routed(message, reason.clone(), origin);
                     stored.push(async move { (size, is_new, reason, route, outcome.await) });
                 }
                 Err(why) => {

@@ -9,7 +9,7 @@ use msmq::wire::{Guid, MessageClass, MessageId, UserMessage};
 use super::naming::ResolvedQueue;
 use super::{identity, message_id};
 use crate::config::parse_time;
-use crate::store::StoredMessage;
+use crate::store::{RoutedMessage, StoredMessage};
 
 /// A `--where FIELD=VALUE` condition on a message. Text comparisons ignore case.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,7 +116,7 @@ impl Condition {
     pub(super) fn holds(
         &self,
         queue: &ResolvedQueue,
-        stored: &StoredMessage,
+        RoutedMessage { stored, foreign_id, .. }: &RoutedMessage,
         message: Option<&UserMessage>,
         now: u64,
     ) -> bool {
@@ -124,6 +124,7 @@ impl Condition {
         let age = now.saturating_sub(why.map_or(stored.received_at, |why| why.at));
         match self {
             Self::Id(_, Some(id)) if message_id(stored, message) == Some(*id) => true,
+            Self::Id(text, _) if foreign_id.as_ref() == Some(text) => true,
             Self::Id(text, _) => identity(stored, message).id.unwrap_or_else(|| stored_id(queue, stored)) == *text,
             Self::Route(_) => true,
             Self::Label(wanted) => identity(stored, message).label.unwrap_or_default().to_lowercase() == *wanted,

@@ -187,11 +187,6 @@ impl QueueAdmin {
     }
 }
 
-fn time(seconds: u64) -> Option<String> {
-    let seconds = i64::try_from(seconds).ok()?;
-    jiff::Timestamp::from_second(seconds).ok().map(|time| time.to_string())
-}
-
 fn delivery(message: &UserMessage) -> &'static str {
     match (message.transaction(), message.is_recoverable()) {
         (Some(_), _) => "transactional",

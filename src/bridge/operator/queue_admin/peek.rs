@@ -63,7 +63,7 @@ impl Peek {
         detail: PeekDetail,
     ) -> Result<PeekedMessage, QueueError> {
         let stored = &message.stored;
-        let mut peeked = PeekedMessage::of(stored);
+        let mut peeked = PeekedMessage { foreign_id: message.foreign_id.clone(), ..PeekedMessage::of(stored) };
         if queue.kind.holds_failed_messages() {
             peeked.stored_id = peeked.message_id.is_none().then(|| stored_id(queue, stored));
         }

@@ -4,17 +4,21 @@ use bytes::Bytes;
 use msmq::wire::MessageClass;
 use serde::{Deserialize, Serialize};
 
-use super::{BodyPreview, PACKET_SHOWN, ReadableBody, decode_beginning, delivery, identity, time, unreadable_packet};
+use super::{BodyPreview, PACKET_SHOWN, ReadableBody, decode_beginning, delivery, identity, unreadable_packet};
 use crate::bridge::services::discard::MessageIdentity;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::store::{Position, StoredMessage};
+use crate::text::timestamp;
 
 /// One message in the output of `queue peek`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct PeekedMessage {
     /// The message id. Like the other fields taken from the packet, it is `None` if the packet cannot be decoded.
     pub message_id: Option<String>,
+    /// The id that the publisher has given a message for MSMQ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub foreign_id: Option<String>,
     /// The message label.
     pub label: Option<String>,
     /// The class that the message was set aside with, or else its own class.
@@ -86,16 +90,16 @@ impl PeekedMessage {
         let message = message.as_ref();
         let why = stored.reason.as_ref();
         let own_class = message.map(|message| message.properties.class).filter(|class| *class != MessageClass::NORMAL);
-        let MessageIdentity { id, label } = identity(stored, message);
+        let MessageIdentity { id, label, .. } = identity(stored, message);
         let mut peeked = Self {
             message_id: id,
             label,
             class: why.map(|why| MessageClass(why.class)).or(own_class).map(|class| class.to_string()),
             reason: why.map(|why| why.reason.clone()),
             origin: why.map(|why| why.origin.clone()),
-            set_aside_at: why.and_then(|why| time(why.at)),
+            set_aside_at: why.and_then(|why| timestamp(why.at)),
             bytes: stored.frame.len() as u64,
-            sent_at: message.and_then(|message| time(u64::from(message.user.sent_time))),
+            sent_at: message.and_then(|message| timestamp(u64::from(message.user.sent_time))),
             delivery: message.map(|message| delivery(message).to_owned()),
             packet: unreadable_packet(stored, PACKET_SHOWN),
             ..Self::default()
@@ -103,7 +107,7 @@ impl PeekedMessage {
         if PulledPacket::is_frame(&stored.frame) {
             peeked.unreadable = StoredPacket::read(&stored.frame).err().map(|why| why.to_string());
             if let Ok(PulledPacket { origin, arrived, .. }) = PulledPacket::from_frame(&stored.frame) {
-                (peeked.pulled_from, peeked.arrived_at) = (Some(origin), time(arrived.into()));
+                (peeked.pulled_from, peeked.arrived_at) = (Some(origin), timestamp(arrived.into()));
             }
         }
         peeked

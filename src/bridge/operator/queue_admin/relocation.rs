@@ -94,7 +94,7 @@ impl Relocation {
     async fn plan(
         &self,
         from: &ResolvedQueue,
-        RoutedMessage { stored, route }: &RoutedMessage,
+        RoutedMessage { stored, route, .. }: &RoutedMessage,
     ) -> Result<Plan, MoveRefusal> {
         let queues = &self.queues;
         let route = route.as_deref();

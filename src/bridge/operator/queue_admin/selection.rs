@@ -176,7 +176,7 @@ impl QueueAdmin {
     }
 
     /// Returns the sub-queues and the dead-letter queues that have messages.
-    fn failed_queues(&self) -> Vec<ResolvedQueue> {
+    pub(super) fn failed_queues(&self) -> Vec<ResolvedQueue> {
         let resolve = |(name, id): (String, _)| ResolvedQueue { kind: QueueKind::of(&name, &self.admission), name, id };
         let queues = self.store.occupied_queues().into_iter().map(resolve);
         let mut queues: Vec<_> = queues.filter(|queue| queue.kind.holds_failed_messages()).collect();
@@ -312,7 +312,7 @@ impl Selection {
             let mut message = None;
             let mut passes = |filter: &Condition| {
                 let decoded = filter.needs_frame().then(|| &*message.get_or_insert_with(|| decode_beginning(stored)));
-                filter.holds(queue, stored, decoded.and_then(Option::as_ref), now)
+                filter.holds(queue, &routed, decoded.and_then(Option::as_ref), now)
             };
             if self.filters.iter().all(&mut passes) && self.has_wanted_route(queue, &routed)? {
                 return Ok(Some(routed));

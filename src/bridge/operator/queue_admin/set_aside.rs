@@ -5,13 +5,14 @@ use serde::{Deserialize, Serialize};
 
 use super::naming::QueueKind;
 use super::preview::{BodyPreview, preview};
-use super::{QueueAdmin, QueueError, decode, decode_beginning, delivery, identity, time, unreadable_packet};
+use super::{QueueAdmin, QueueError, decode, decode_beginning, delivery, identity, unreadable_packet};
 use crate::bridge::routes::RouteTable;
 use crate::bridge::routes::redaction::addresses_by_content;
 use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::queue_names::REFUSED;
 use crate::store::{SetAside, StoredMessage};
+use crate::text::timestamp;
 
 /// The most messages listed per queue.
 const NEWEST: usize = 50;
@@ -54,6 +55,9 @@ pub struct SetAsideQueue {
 pub struct SetAsideMessage {
     /// The message id. Like the other fields taken from the packet, it is `None` if the packet cannot be decoded.
     pub message_id: Option<String>,
+    /// The id that the publisher has given a message for MSMQ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub foreign_id: Option<String>,
     /// The class that the message was set aside with, or else its own class.
     pub class: Option<String>,
     /// Why it was set aside.
@@ -115,6 +119,12 @@ impl QueueAdmin {
                             .collect()
                     };
                     aside.newest = self.services.cpu_pool.run_here(rows);
+                    for (row, stored) in
+                        aside.newest.iter_mut().zip(&latest.messages).filter(|_| kind == QueueKind::DeadLetter)
+                    {
+                        // The row has just been read, and is still worth showing without the id.
+                        row.foreign_id = self.store.origin_of(queue, stored.position).unwrap_or_default().foreign_id;
+                    }
                     aside.not_shown =
                         (latest.unreadable > 0).then(|| format!("{} messages can't be read", latest.unreadable));
                 }
@@ -137,13 +147,14 @@ fn row(stored: &StoredMessage, was_refused: bool, disclosure: Disclosure, routes
     let is_delivery = KeptDelivery::is_frame(&stored.frame);
     let mut row = SetAsideMessage {
         message_id: identity(stored, message).id.filter(|_| !is_delivery || disclosure != Disclosure::Nothing),
+        foreign_id: None,
         class: why.map(|why| MessageClass(why.class)).or(own_class).map(|class| class.to_string()),
         reason: why.map(|why| {
             if was_refused { why.reason.clone() } else { reason(why, message, encrypted, disclosure, routes) }
         }),
         origin: why.map(|why| why.origin.clone()),
-        at: why.and_then(|why| time(why.at)),
-        sent_at: message.and_then(|message| time(u64::from(message.user.sent_time))),
+        at: why.and_then(|why| timestamp(why.at)),
+        sent_at: message.and_then(|message| timestamp(u64::from(message.user.sent_time))),
         bytes: stored.frame.len() as u64,
         delivery: message.map(|message| delivery(message).to_owned()),
         encrypted,

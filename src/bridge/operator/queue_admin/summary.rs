@@ -6,7 +6,8 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize};
 
 use super::selection::{Purpose, Selection};
-use super::{QueueAdmin, QueueError, Selector, time};
+use super::{QueueAdmin, QueueError, Selector};
+use crate::text::timestamp;
 
 /// The most reasons that are counted separately. Senders choose what is in them.
 const MAX_GROUPS: usize = 200;
@@ -129,8 +130,8 @@ impl Summary {
             origin: origin.clone(),
             reason: tally.reason.as_ref().unwrap_or(pattern).clone(),
             messages: tally.messages,
-            oldest_at: time(tally.oldest),
-            newest_at: time(tally.newest),
+            oldest_at: timestamp(tally.oldest),
+            newest_at: timestamp(tally.newest),
         });
         let mut groups: Vec<_> = groups.collect();
         groups.sort_by_cached_key(|it| {

@@ -11,6 +11,7 @@ pub(crate) mod reconnects;
 pub(crate) mod refusals;
 pub(crate) mod report;
 mod route_health;
+pub(crate) mod senders;
 pub(crate) mod sharing;
 mod snapshot;
 mod summary;
@@ -37,6 +38,7 @@ use crate::bridge::operator::queue_admin::{QueueAdmin, QueueKind};
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
+use crate::bridge::services::peers::locator::Locator;
 use crate::bridge::services::route_state::RouteState;
 use crate::config::{Destination, Protection, SecurityMode};
 use crate::directory::Directory;
@@ -187,7 +189,9 @@ impl BridgeView {
     }
 
     /// Starts the tasks that watch the bridge until `stop`.
-    pub(crate) fn spawn_tasks(self: &Arc<Self>, tasks: &mut JoinSet<()>, stop: &Stop) {
+    pub(crate) fn spawn_tasks(self: &Arc<Self>, tasks: &mut JoinSet<()>, locator: Locator, stop: &Stop) {
+        tasks.spawn(senders::upkeep::run(Arc::clone(self), locator, stop.clone()));
+        tasks.spawn(self.internal.clone().count_earlier_failures(stop.clone()));
         tasks.spawn(Arc::clone(self).keep(stop.clone()));
         tasks.spawn(monitor::run(Arc::clone(self), stop.clone()));
         tasks.spawn(brokers::run(Arc::clone(self), stop.clone()));

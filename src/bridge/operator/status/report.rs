@@ -14,6 +14,7 @@ use super::RouteModes;
 use super::balances::Discards;
 use super::problems::Problem;
 use super::pulls::PullStatus;
+use super::senders::NamedSender;
 use super::sharing::SharedRoutes;
 use crate::bridge::encryption::decryptor::DecryptionStats;
 use crate::bridge::encryption::key_use::KeyUse;
@@ -109,6 +110,7 @@ pub struct BridgeMetrics {
     pub pending_connections: usize,
     /// Cumulative counts of opened and closed sessions.
     pub session_counts: SessionCounts,
+    pub(crate) senders: Vec<NamedSender>,
     /// Signature checks, by result.
     pub signatures: Vec<(&'static str, u64)>,
     /// Attempts to decrypt a body, by result.
@@ -198,6 +200,9 @@ pub struct KeyCacheStatus {
     pub machines: u64,
     /// The number of cached keys.
     pub keys: u64,
+    /// Bodies from MSMQ that were decrypted on arrival. The lookups below include those that then failed.
+    #[serde(default)]
+    pub decrypted_bodies: u64,
     /// Bodies whose session key was in the cache.
     pub hits: u64,
     /// Bodies whose session key needed an RSA operation.
@@ -232,12 +237,13 @@ pub struct PrivateKeyStatus {
 }
 
 impl KeyCacheStatus {
-    pub(crate) fn new(stats: &DecryptionStats) -> Self {
+    pub(crate) fn new(stats: &DecryptionStats, decrypted_bodies: u64) -> Self {
         let DecryptionStats { cache, rsa_time, private_keys } = stats;
         let KeyCacheStats { hits, misses, joined, evictions, rsa_operations, machines, keys } = *cache;
         Self {
             machines: machines as u64,
             keys: keys as u64,
+            decrypted_bodies,
             hits,
             misses,
             joined,

@@ -14,7 +14,7 @@ use crate::bridge::routes::redaction::Audience;
 use crate::bridge::routes::rejection::RefusalCode;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
 use crate::config::Destination;
-use crate::telemetry::{Refusal, RouteCounters};
+use crate::telemetry::{OPENED, Refusal, RouteCounters};
 
 /// The name suffix of an aggregated row, as in `outgoing:*`. No MSMQ queue name ends with it.
 const OTHERS: &str = "*";
@@ -29,6 +29,7 @@ impl BridgeView {
         let return_routes = self.return_routes(&active, audience);
         let not_ready = self.not_ready(&routes, &return_routes);
         let metrics = self.metrics(&active, &queues, &refused);
+        let decrypted = metrics.bodies.iter().copied().find(|(result, _)| *result == OPENED);
         let refusals = refused.into_iter().map(|(refusal, messages)| RefusalStatus {
             route: refusal.route,
             outcome: refusal.reason.to_owned(),
@@ -62,7 +63,7 @@ impl BridgeView {
             sessions: sessions.collect(),
             directory: self.directory.as_ref().map(|directory| DirectoryStatus::new(directory.condition(), now)),
             connectors: self.connectors(&active, audience),
-            key_cache: KeyCacheStatus::new(&self.decryptor.stats()),
+            key_cache: KeyCacheStatus::new(&self.decryptor.stats(), decrypted.map_or(0, |(_, count)| count)),
             problems: self.problems(audience),
             pulls: self.pulls(),
             balances: self.balances(),
@@ -91,6 +92,7 @@ impl BridgeView {
             session_limit: self.sessions.limits().open,
             pending_connections: self.sessions.pending(),
             session_counts: self.sessions.tally(),
+            senders: self.named_senders(),
             signatures: counters.signatures.read(),
             bodies: counters.bodies.read(),
             out_of_sequence: counters.out_of_sequence.read(),

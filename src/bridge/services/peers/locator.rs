@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use connector_api::{Fault, FaultKind};
+use futures_util::{StreamExt, stream};
 use msmq::net::{PeerLocation, SessionHandle};
 use msmq::wire::{DirectName, FormatName, Guid, Protocol, QueuePath};
 use tokio::sync::watch;
@@ -135,6 +136,18 @@ impl Locator {
         });
     }
 
+    /// Returns the machines of `[addresses]` with their IP addresses, or with `None` if a host name does not resolve.
+    pub(crate) async fn resolve_listed(&self) -> Vec<(String, Option<Vec<IpAddr>>)> {
+        const AT_ONCE: usize = 8;
+        let listed: Vec<_> =
+            self.configured.borrow().addresses.iter().map(|(name, it)| (name.clone(), it.clone())).collect();
+        let resolve = |(name, addresses): (String, Vec<MachineAddress>)| async move {
+            let found = resolve_all(&addresses, false).await.ok();
+            (name, found.map(|found| found.iter().map(SocketAddr::ip).collect()))
+        };
+        stream::iter(listed).map(resolve).buffer_unordered(AT_ONCE).collect().await
+    }
+
     /// Returns the section names of the machines that routes pull from.
     pub(super) fn pulled_machines(&self) -> Vec<String> {
         self.configured.borrow().pulled.keys().cloned().collect()
@@ -180,7 +193,7 @@ impl Locator {
         self.configured.send_modify(|table| *table.moves.entry(machine_key(name)).or_default() += 1);
     }
 
-    /// Subscribes to changes of session keys.
+    /// Subscribes to changes of `[addresses]`, and so of session keys.
     pub(crate) fn changes(&self) -> watch::Receiver<AddressTable> {
         self.configured.subscribe()
     }

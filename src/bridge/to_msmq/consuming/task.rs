@@ -159,12 +159,15 @@ impl ConsumerTask {
     }
 
     /// Answers [`Action::Prepare`](super::consumer::Action::Prepare).
-    async fn prepare(&self, job: Box<TranslationJob>) -> Event<Packet> {
+    async fn prepare(&self, mut job: Box<TranslationJob>) -> Event<Packet> {
         let fault = match self.preparer.prepare(&job.message, job.number).await {
             Ok((prepared, queue)) => {
                 self.preparer.report(&job.message, &prepared, job.may_be_duplicate);
                 let bytes = prepared.packet.size();
-                let content = Packet::new(prepared, self.outgoing.hold(queue));
+                // AMQP 0-9-1 allows no longer id, but AMQP 1.0 has no limit.
+                let foreign_id =
+                    job.message.message_id.take().filter(|id| (1..=usize::from(u8::MAX)).contains(&id.len()));
+                let content = Packet::new(prepared, foreign_id, self.outgoing.hold(queue));
                 return Event::Prepared(PreparedMessage { number: job.number, queue, bytes, content });
             }
             Err(why) if why.is_waited_for(&self.route.config.to.queue) => return self.defer(job, why.into_fault()),

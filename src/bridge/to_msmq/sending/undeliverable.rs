@@ -21,7 +21,7 @@ use crate::bridge::services::stored::{deadline, read_packet};
 use crate::bridge::tracking::deliveries::tracker::{SendOutcome, SendPermission};
 use crate::bridge::tracking::queues::outgoing::NO_CALLED_ADDRESS;
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
-use crate::store::{Position, QueueId, Reader, SetAside, StoreError, StoredMessage};
+use crate::store::{Origin, Position, QueueId, Reader, SetAside, StoreError, StoredMessage};
 
 /// The stranded messages of one destination. After a restart, they are found again in the store.
 #[derive(Default)]
@@ -194,7 +194,7 @@ impl SenderContext {
             }
             Fate::Refused { sent } => {
                 let Some(why) = stored.reason else { return Ok(()) };
-                let route = self.store.route_of(sent, stored.position)?;
+                let route = self.store.origin_of(sent, stored.position)?.route;
                 let is_transactional = read_packet(&stored.frame).is_ok_and(|message| message.transaction().is_some());
                 self.system_queues
                     .dead_letter((sent, stored.position), stored.frame.len(), is_transactional, why, Vec::new())
@@ -218,7 +218,7 @@ impl SenderContext {
         let origin = queue.name.to_string();
         let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
         // A failure of the store also fails the removal, which reports it.
-        let route = self.store.route_of(queue.id, position).unwrap_or_default();
+        let Origin { route, foreign_id } = self.store.origin_of(queue.id, position).unwrap_or_default();
         let is_kept_already = self.deliveries.with(|tracker, _| tracker.would_reject_again((queue.id, position)));
         let result = if keep && is_kept_already {
             let kept_in = if is_transactional { TRANSACTIONAL_DEAD_LETTERS } else { DEAD_LETTERS };
@@ -246,6 +246,7 @@ impl SenderContext {
                     self.balances.kept(self.balances.failed(queue.id, route.as_deref()), 1);
                 } else {
                     let identity = message.as_deref().map_or_default(MessageIdentity::of);
+                    let identity = MessageIdentity { foreign_id: foreign_id.clone(), ..identity };
                     self.balances.discard(
                         self.balances.failed(queue.id, route.as_deref()),
                         route.as_deref(),
@@ -263,7 +264,7 @@ impl SenderContext {
                 }
                 if is_in_doubt {
                     tracing::warn!(
-                        event = "message_in_doubt", route, queue = %origin, message_id = %id, replay,
+                        event = "message_in_doubt", route, queue = %origin, message_id = %id, foreign_id, replay,
                         "a transactional message from a restored store may have arrived already, and is moved to \
                          system$;deadxact; check the destination before you replay it"
                     );
@@ -274,8 +275,8 @@ impl SenderContext {
                     self.counters.outward.expired();
                 }
                 tracing::warn!(
-                    event = "message_not_sent", route, queue = %origin, message_id = %id, class = %class, reason = %reason,
-                    outcome = if keep { "dead-letter" } else { "dropped" }, replay,
+                    event = "message_not_sent", route, queue = %origin, message_id = %id, foreign_id, class = %class,
+                    reason = %reason, outcome = if keep { "dead-letter" } else { "dropped" }, replay,
                     "a message was not sent, because {reason}; {}",
                     kept_in.map_or_else(
                         || "it is discarded, because no copy was requested -> send it again if it is needed".to_owned(),

@@ -15,7 +15,7 @@ use crate::bridge::services::stored::{read_id, read_packet, read_user_flags, unt
 use crate::bridge::tracking::deliveries::tracker::SendOutcome;
 use crate::bridge::tracking::queues::outgoing::inbox::{Acknowledgment, PendingAck, Verdict};
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
-use crate::store::{Position, QueueId, SetAside, StoreError};
+use crate::store::{Origin, Position, QueueId, SetAside, StoreError};
 use crate::telemetry::warnings::NO_COPY;
 
 pub(super) const KEPT: &str = "the bridge has kept it -> if it is still needed, correct that cause, and replay it";
@@ -63,7 +63,7 @@ struct AckedMessage {
     /// Present if the message is discarded.
     discarded: Option<MessageIdentity>,
     /// Read only for a message that has failed.
-    route: Option<String>,
+    origin: Origin,
 }
 
 impl AckReceiver {
@@ -264,14 +264,28 @@ impl AckReceiver {
             if let Some(stored) = self.store.message(queue, position)? {
                 let message = read_packet(&stored.frame).ok();
                 let message = message.filter(|message| message.id() == body.message && message.transaction().is_some());
-                let route =
-                    if class == MessageClass::ACK_RECEIVE { None } else { self.store.route_of(queue, position)? };
+                let origin = if class == MessageClass::ACK_RECEIVE {
+                    Origin::default()
+                } else {
+                    self.store.origin_of(queue, position)?
+                };
                 return Ok(message.map(|message| {
                     let fate = FinalAckAction::of(&message, class);
                     let is_discarded = fate == FinalAckAction::Removed && class != MessageClass::ACK_RECEIVE;
-                    let discarded = is_discarded.then(|| MessageIdentity::of(&message));
+                    let discarded = is_discarded.then(|| MessageIdentity {
+                        foreign_id: origin.foreign_id.clone(),
+                        ..MessageIdentity::of(&message)
+                    });
                     let is_kept_already = fate == FinalAckAction::DeadLetter && is_rejected_again;
-                    AckedMessage { queue, position, bytes: stored.frame.len(), fate, is_kept_already, discarded, route }
+                    AckedMessage {
+                        queue,
+                        position,
+                        bytes: stored.frame.len(),
+                        fate,
+                        is_kept_already,
+                        discarded,
+                        origin,
+                    }
                 }));
             }
         }
@@ -316,10 +330,11 @@ impl AckReceiver {
             log_read(queue, body, peer, fate);
         } else {
             let is_kept = fate == FinalAckAction::DeadLetter;
-            let route = subject.route.as_deref();
+            let route = subject.origin.route.as_deref();
             let replay = is_kept.then(|| self.system_queues.replay.of(route, TRANSACTIONAL_DEAD_LETTERS));
             tracing::warn!(
-                event = "message_not_delivered", route, queue = %queue.name, message_id = %body.message, class = %class, peer = %peer,
+                event = "message_not_delivered", route, queue = %queue.name, message_id = %body.message,
+                foreign_id = subject.origin.foreign_id, class = %class, peer = %peer,
                 source_machine = %peer.queue_manager, outcome = fate.word(), replay,
                 "a transactional message has failed on Windows, because {}; {}",
                 class.meaning(),
@@ -351,7 +366,7 @@ impl AckReceiver {
     }
 
     fn count(&self, queue: QueueId, subject: &AckedMessage) {
-        let route = subject.route.as_deref();
+        let route = subject.origin.route.as_deref();
         let account = || self.balances.failed(queue, route);
         match &subject.discarded {
             Some(message) => self.balances.discard(account(), route, message, DiscardReason::RefusedByDestination),

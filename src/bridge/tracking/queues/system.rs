@@ -58,7 +58,7 @@ impl SystemQueues {
             let Some(stored) = self.store.message(from, position)? else { return Ok(()) };
             let row = NewMessage::plain(self.journal.queue, position.priority(), stored.frame, stored.received_at);
             let row = NewMessage { queue_quota: self.journal.quota, ..row };
-            self.store.restore_routed(row, None, self.store.route_of(from, position)?).await.map(drop)
+            self.store.restore_routed(row, None, self.store.origin_of(from, position)?).await.map(drop)
         };
         match copy.await {
             Ok(()) => {}

@@ -8,6 +8,7 @@ use msmq::wire::MessageClass;
 
 use super::*;
 use crate::bridge::operator::status::report::{BridgeMetrics, QueueMetrics, ReturnRouteStatus};
+use crate::bridge::operator::status::senders::NamedSender;
 use crate::bridge::{ConnectorStatus, DirectoryStatus, KeyCacheStatus, OutgoingStatus, SessionStatus};
 use crate::directory::cached::CacheCounts;
 use crate::store::{StoreCondition, VolumeSpace};
@@ -36,6 +37,7 @@ fn metrics() -> BridgeMetrics {
             malformed: vec![("BaseHeader", 459)],
             twins: 460,
         },
+        senders: vec![NamedSender { name: "site\"07".to_owned(), last_message: Some(461), ..NamedSender::default() }],
         signatures: vec![("genuine", 471), ("bad-signature", 472)],
         bodies: vec![("opened", 473), ("failed", 474)],
         out_of_sequence: vec![("gap", 475), ("stale", 476)],
@@ -244,6 +246,7 @@ mqbridge_parse_errors_total{header="BaseHeader"} 459
 mqbridge_duplicate_queue_managers_total 460
 mqbridge_clock_skew_seconds{direction="ahead"} 511
 mqbridge_clock_skew_seconds{direction="behind"} 512
+mqbridge_sender_last_message_time_seconds{sender="site\"07"} 461
 mqbridge_signature_checks_total{result="genuine"} 471
 mqbridge_signature_checks_total{result="bad-signature"} 472
 mqbridge_decrypt_total{result="opened"} 473

@@ -33,7 +33,8 @@ async fn route_with(key: &PrivateKey, folder: &std::path::Path) -> DryRun {
     let services = RouteServices::from_config(&config, &own_queues, Guid::NULL, &store, &decryptor, &protector).await;
     let routes = RouteTable::build(&config, &services, &BTreeMap::new(), &RouteTable::default(), |_| false);
     let checker = SecurityChecker::new(None, cpu_pool.clone(), clock, Arc::default());
-    let (route, admission) = (routes.unwrap().entries()[0].clone(), LateAdmission { checker, max_message: u32::MAX });
+    let (route, admission) =
+        (routes.unwrap().entries()[0].clone(), LateAdmission { checker, max_message: u32::MAX, senders: None });
     DryRun { route, admission, requests: Requests::empty(), cpu_pool, clock }
 }
 

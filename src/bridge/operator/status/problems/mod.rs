@@ -25,6 +25,7 @@ use super::BridgeView;
 use super::refusals::RecentRefusal;
 use crate::bridge::encryption::key_use::KeyUse;
 pub use crate::bridge::routes::redaction::Audience;
+use crate::telemetry::naming::Namer;
 use crate::text::Escaped;
 
 /// A problem that needs an operator's attention. Its texts are single lines without control characters.
@@ -93,7 +94,11 @@ impl BridgeView {
 
     /// Lists the problems, those that block messages first. Queries the file system.
     pub(crate) fn problems(&self, audience: Audience) -> Vec<Problem> {
-        grouping::problems(&self.observe(audience))
+        let (namer, mut problems): (&dyn Namer, _) = (self, grouping::problems(&self.observe(audience)));
+        for Problem { text, facts, .. } in &mut problems {
+            (*text, facts.prefix) = (namer.in_sentence(text), namer.in_sentence(&facts.prefix));
+        }
+        problems
     }
 
     /// Returns the command that replays the messages of a queue. For a sub-queue, it names the route.

@@ -1,12 +1,14 @@
 //! Collects what is wrong with a bridge. It runs all the time, so it reads the disk only for the details of a
 //! problem, and copies nothing that is healthy.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind, Status};
 use msmq::Moment;
 use msmq::net::TurnedAway;
+use msmq::wire::Guid;
 
 use super::Audience;
 use super::conflicts::{self, Conflicts};
@@ -31,6 +33,8 @@ use crate::telemetry::{LostState, ReloadFailure};
 pub(super) struct Observations {
     pub(super) now: Moment,
     pub(super) audience: Audience,
+    /// The names of the peers in `refusals` and `turned_away`.
+    pub(super) names: HashMap<(Guid, IpAddr), String>,
     pub(super) is_damaged: bool,
     pub(super) lost_state: Option<LostState>,
     pub(super) store: Option<StoreFault>,
@@ -65,6 +69,13 @@ pub(super) struct Observations {
     /// The routes and reasons of the failed messages that `refusals` lacks, by queue.
     pub(super) kept_causes: BTreeMap<String, Vec<FailureGroup>>,
     pub(super) turned_away: Vec<TurnedAway>,
+}
+
+impl Observations {
+    /// Returns a peer's address, behind its name if it has one.
+    pub(super) fn peer(&self, machine: Guid, address: IpAddr) -> String {
+        self.names.get(&(machine, address)).map_or_else(|| address.to_string(), |name| format!("{name} at {address}"))
+    }
 }
 
 #[derive(Debug)]
@@ -177,7 +188,15 @@ impl BridgeView {
             queues,
             ..Observations::default()
         };
-        Observations { kept_causes: self.kept_causes(&seen), turned_away: self.turned_away(&seen), ..seen }
+        let seen = Observations { kept_causes: self.kept_causes(&seen), turned_away: self.turned_away(&seen), ..seen };
+        Observations { names: self.peer_names(&seen), ..seen }
+    }
+
+    fn peer_names(&self, seen: &Observations) -> HashMap<(Guid, IpAddr), String> {
+        let refused =
+            seen.refusals.iter().filter_map(|group| group.sender).map(|it| (it.queue_manager, it.address.ip()));
+        let peers = refused.chain(seen.turned_away.iter().map(|peer| (peer.machine, peer.address)));
+        peers.filter_map(|peer| Some((peer, self.services.senders.name_of(peer.0, Some(peer.1))?))).collect()
     }
 
     fn route_replay(&self, route: &str, active: &ActiveRoutes) -> Option<(String, String)> {

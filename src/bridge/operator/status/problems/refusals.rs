@@ -68,8 +68,9 @@ impl BridgeView {
 pub(super) fn problem(group: &RefusalGroup, seen: &Observations) -> Problem {
     let RefusalGroup { route, cause, kept, released, discarded, left_with_sender, .. } = group;
     let (why, remedy) = cause.in_words();
-    let from = group.sender_address().map_or_else(String::new, |address| {
-        format!(" from {address}{}", if group.has_other_senders { " and others" } else { "" })
+    let from = group.sender.map_or_default(|peer| {
+        let sender = seen.peer(peer.queue_manager, peer.address.ip());
+        format!(" from {sender}{}", if group.has_other_senders { " and others" } else { "" })
     });
     let failed = format!("{}{from} failed", counted(kept + released + discarded, "message"));
     let mut effect = match (*kept, *discarded) {

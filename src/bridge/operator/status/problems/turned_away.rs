@@ -66,10 +66,10 @@ pub(super) fn problems(seen: &Observations) -> impl Iterator<Item = Problem> {
     for peer in &seen.turned_away {
         by_failure.entry(peer.cause).or_default().push(peer);
     }
-    by_failure.into_iter().filter_map(|(failure, peers)| problem(failure, &peers, seen.audience))
+    by_failure.into_iter().filter_map(|(failure, peers)| problem(failure, &peers, seen))
 }
 
-fn problem(failure: TurnAwayCause, peers: &[&TurnedAway], audience: Audience) -> Option<Problem> {
+fn problem(failure: TurnAwayCause, peers: &[&TurnedAway], seen: &Observations) -> Option<Problem> {
     let first = peers.first()?;
     let (cause, remedy) = match failure {
         TurnAwayCause::NotAccepted => (
@@ -96,18 +96,20 @@ fn problem(failure: TurnAwayCause, peers: &[&TurnedAway], audience: Audience) ->
         ),
     };
     // The reason can quote a packet.
-    let has_detail = audience == Audience::Operator && failure != TurnAwayCause::SessionLimit;
+    let has_detail = seen.audience == Audience::Operator && failure != TurnAwayCause::SessionLimit;
     let cause = if has_detail { format!("{cause} ({})", first.reason) } else { cause.to_owned() };
-    let effect = format!("the messages of {} wait on the sending side, where they can expire", machines(peers));
+    let effect = format!("the messages of {} wait on the sending side, where they can expire", machines(peers, seen));
     let mut problem = Problem::new("refused", &cause, &effect, remedy).identified_by(&[&format!("{failure:?}")]);
     problem.subject = (!first.address.is_unspecified()).then(|| first.address.to_string());
     problem.facts.lapses_at = peers.iter().map(|peer| peer.last + RECENT).max();
     Some(problem)
 }
 
-fn machines(peers: &[&TurnedAway]) -> String {
+fn machines(peers: &[&TurnedAway], seen: &Observations) -> String {
     let named = peers.iter().take(MAX_NAMED).filter(|peer| !peer.address.is_unspecified());
-    let named: Vec<_> = named.map(|peer| format!("{} (queue manager {})", peer.address, peer.machine)).collect();
+    let named: Vec<_> = named
+        .map(|peer| format!("{} (queue manager {})", seen.peer(peer.machine, peer.address), peer.machine))
+        .collect();
     match peers.len() - named.len() {
         _ if named.is_empty() => "machines without a session".to_owned(),
         0 => named.join(", "),

@@ -154,7 +154,9 @@ impl<'a> Burst<'a> {
             };
             let message = ProtectedRow::new(frame, message);
             let request = prepared.content.request.as_deref_mut().map(PendingRequest::commit);
-            deliveries.push(NewDelivery::new(message, Arc::clone(&route), record, request, gathered.is_retry));
+            let mut delivery = NewDelivery::new(message, Arc::clone(&route), record, request, gathered.is_retry);
+            delivery.foreign_id.clone_from(&prepared.content.foreign_id);
+            deliveries.push(delivery);
             submitted.push(prepared);
         }
         if !deliveries.is_empty() {

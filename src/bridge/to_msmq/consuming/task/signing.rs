@@ -23,6 +23,8 @@ const CAPACITY: usize = 2 * BATCH;
 /// An encoded message for an outgoing queue.
 pub(super) struct Packet {
     pub(super) id: MessageId,
+    /// The id that the publisher has given it.
+    pub(super) foreign_id: Option<String>,
     pub(super) priority: u8,
     pub(super) kind: Kind,
     pub(super) marks: OutgoingMarks,
@@ -34,7 +36,11 @@ pub(super) struct Packet {
 
 impl Packet {
     /// Begins to sign it, if it lacks its signature.
-    pub(super) fn new(prepared: PreparedPacket, in_use: Option<OutgoingQueueGuard>) -> Self {
+    pub(super) fn new(
+        prepared: PreparedPacket,
+        foreign_id: Option<String>,
+        in_use: Option<OutgoingQueueGuard>,
+    ) -> Self {
         let PreparedPacket { message, packet, marks, request, .. } = prepared;
         let kind = match message.delivery {
             DeliveryMode::Express => Kind::Express,
@@ -46,7 +52,16 @@ impl Packet {
             Frame::Unsigned { .. } => FrameState::Signing(tokio::spawn(packet.finish())),
         };
         let request = request.ok().flatten().map(Box::new);
-        Self { id: message.id(), priority: message.base.priority(), kind, marks, frame, request, _in_use: in_use }
+        Self {
+            id: message.id(),
+            foreign_id,
+            priority: message.base.priority(),
+            kind,
+            marks,
+            frame,
+            request,
+            _in_use: in_use,
+        }
     }
 }
 
@@ -121,6 +136,7 @@ mod tests {
         };
         let content = Packet {
             id: MessageId { source: Guid::NULL, ordinal: 1 },
+            foreign_id: None,
             priority: 3,
             kind: Kind::Express,
             marks: OutgoingMarks::default(),

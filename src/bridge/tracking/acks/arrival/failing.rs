@@ -11,7 +11,7 @@ use crate::bridge::services::queue_names::{DEAD_LETTERS, FINAL_PREFIX};
 use crate::bridge::services::stored::read_id;
 use crate::bridge::tracking::acks::settlement::{KEPT, refusal_reason};
 use crate::bridge::tracking::queues::outgoing::queue::OutgoingQueue;
-use crate::store::{Position, QueueId, SetAside, Store, StoreError};
+use crate::store::{Origin, Position, QueueId, SetAside, Store, StoreError};
 
 const UNANSWERED: &str = "in doubt: the destination did not answer when it was sent, so its queue was probably missing \
                           or admitted no such sender";
@@ -28,7 +28,7 @@ struct FailedCopy {
     failure: Failure,
     id: MessageId,
     bytes: usize,
-    route: Option<String>,
+    origin: Origin,
     /// Present if the message is discarded.
     discarded: Option<MessageIdentity>,
 }
@@ -48,7 +48,7 @@ impl ArrivalChecks {
     }
 
     async fn fail_one(&self, queue: &OutgoingQueue, sent: QueueId, copy: FailedCopy) -> Result<(), StoreError> {
-        let FailedCopy { position, failure, id, bytes, route, discarded } = copy;
+        let FailedCopy { position, failure, id, bytes, origin: Origin { route, foreign_id }, discarded } = copy;
         let (balances, route) = (&self.services.balances, route.as_deref());
         if let Some(message) = discarded {
             self.services.store.remove(sent, vec![position]).await?;
@@ -70,13 +70,13 @@ impl ArrivalChecks {
         let replay = self.system_queues.replay.of(route, DEAD_LETTERS);
         match failure {
             Failure::Refused(class, peer) => tracing::warn!(
-                event = "message_not_delivered", route, queue = %queue.name, message_id = %id, class = %class, peer = %peer,
+                event = "message_not_delivered", route, queue = %queue.name, message_id = %id, foreign_id, class = %class, peer = %peer,
                 source_machine = %peer.queue_manager, outcome = "dead-letter", replay,
                 "a message has failed on Windows, because {}; {KEPT}",
                 class.meaning()
             ),
             Failure::Unanswered => tracing::warn!(
-                event = "message_in_doubt", route, queue = %queue.name, message_id = %id, replay,
+                event = "message_in_doubt", route, queue = %queue.name, message_id = %id, foreign_id, replay,
                 "a message was sent while Windows did not answer, so it has probably not reached its queue; the bridge \
                  has kept it -> replay it, unless the reader on Windows has it"
             ),
@@ -96,8 +96,9 @@ fn read(
         Ok(None) | Err(StoreError::Unreadable { .. }) => return Ok(None),
         Err(error) => return Err(error),
     };
-    let (route, bytes) = (store.route_of(sent, position)?, stored.frame.len());
+    let (origin, bytes) = (store.origin_of(sent, position)?, stored.frame.len());
     let is_kept = OutgoingMarks::from_bits(stored.marks).keeps_failed;
-    let discarded = (!is_kept).then(|| MessageIdentity::of_frame(&stored.frame));
-    Ok(read_id(&stored.frame).map(|id| FailedCopy { position, failure, id, bytes, route, discarded }))
+    let discarded = (!is_kept)
+        .then(|| MessageIdentity { foreign_id: origin.foreign_id.clone(), ..MessageIdentity::of_frame(&stored.frame) });
+    Ok(read_id(&stored.frame).map(|id| FailedCopy { position, failure, id, bytes, origin, discarded }))
 }
