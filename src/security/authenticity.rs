@@ -13,7 +13,7 @@ use super::{Certificate, CertificateError, ClearBody, HashAlgorithm, SignatureLa
 /// What Windows writes in place of a 1.0 signature if it signs only with a later version.
 const NO_SIGNATURE: [u8; 4] = [0; 4];
 
-/// The result of verifying a message's signature. Only [`RecoveredSignature::verify`] creates a [`VerifiedSignature`].
+/// The result of verifying a message's signature. Only `RecoveredSignature::verify` creates a [`VerifiedSignature`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Authenticity {
     /// The message has no signature. A certificate alone proves nothing.

@@ -7,8 +7,8 @@ use super::{EncryptedBody, PrivateKey, Provider, PublicKey, UnwrappedKey, Unwrap
 /// The private keys of this queue manager: for each provider the published key, and former ones that senders may still
 /// use.
 ///
-/// To rotate a key, [put](Keyring::put) the new one, publish it, and [retire](Keyring::retire) the former one once no
-/// sender can still use it. Windows keeps directory keys, and encrypted bodies in its outgoing queues, for days.
+/// To rotate a key, [put](Keyring::put) the new one, publish it, and leave out the former one once no sender can
+/// still use it. Windows keeps directory keys, and encrypted bodies in its outgoing queues, for days.
 #[derive(Clone, Debug, Default)]
 pub struct Keyring {
     /// Ordered newest first within each provider.

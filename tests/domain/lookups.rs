@@ -10,7 +10,7 @@ use mqbridge::internals::config::{LdapConfig, LdapUri, Password, PasswordSource}
 use mqbridge::internals::directory::cached::CachedDirectory;
 use mqbridge::internals::directory::ldap::LdapDirectory;
 use mqbridge::internals::directory::published::write_sign_certificates;
-use mqbridge::internals::directory::{Directory, Host, MachineAddress, PrivacyLevel, digest};
+use mqbridge::internals::directory::{CacheMode, Directory, Host, MachineAddress, PrivacyLevel, digest};
 use mqbridge::internals::security::Groups;
 use msmq::net::Clock;
 use msmq::wire::{Guid, SenderId, Sid};
@@ -219,10 +219,13 @@ async fn a_machine_has_its_keys_and_certificates() {
     assert_eq!(by_name.addresses, [MachineAddress { host, port: None }]);
     assert_eq!(directory.machine_by_name("LDAPwin1.TEST.lan").await.unwrap().unwrap(), by_name);
     assert_eq!(by_name.guid, guid);
-    assert_eq!(directory.machine_by_guid(guid).await.unwrap().unwrap(), by_name);
+    assert_eq!(directory.machine_by_guid(guid, CacheMode::Cached).await.unwrap().unwrap(), by_name);
     // A computer without a queue manager is not found as a machine, by name or by GUID.
     assert_eq!(directory.machine_by_name("ldapbare").await, Ok(None));
-    assert_eq!(directory.machine_by_guid(guid_of(domain, "(sAMAccountName=LDAPBARE$)")).await, Ok(None));
+    assert_eq!(
+        directory.machine_by_guid(guid_of(domain, "(sAMAccountName=LDAPBARE$)"), CacheMode::Cached).await,
+        Ok(None)
+    );
 }
 
 #[tokio::test]
@@ -237,7 +240,11 @@ async fn a_computer_with_a_colliding_name_does_not_shadow_another() {
     }
     for name in ["ldapbare", "ldapbare.test.lan"] {
         assert_eq!(directory.machine_by_name(name).await, Ok(None), "{name}");
-        assert_eq!(directory.queue_by_path(&path(&format!(r"{name}\LdapOrders"))).await, Ok(None), "{name}");
+        assert_eq!(
+            directory.queue_by_path(&path(&format!(r"{name}\LdapOrders")), CacheMode::Cached).await,
+            Ok(None),
+            "{name}"
+        );
     }
     // A computer with a different DNS name is not found by a host name derived from its account name.
     assert_eq!(directory.machine_by_name("ldapevil1.test.lan").await, Ok(None));
@@ -254,7 +261,7 @@ async fn a_computer_with_a_colliding_name_does_not_shadow_another() {
 async fn a_queue_has_its_properties_and_admits_the_senders_in_its_descriptor() {
     let Some(domain) = domain() else { return };
     let directory = directory(domain);
-    let queue = directory.queue_by_path(&path(r"LdapWin1\ldaporders")).await.unwrap().unwrap();
+    let queue = directory.queue_by_path(&path(r"LdapWin1\ldaporders"), CacheMode::Cached).await.unwrap().unwrap();
     assert_eq!(queue.path.to_string(), r"LDAPWIN1\LdapOrders");
     assert_eq!((queue.is_transactional, queue.authenticate), (Some(true), Some(true)));
     assert_eq!((queue.privacy, queue.quota_kib), (Some(PrivacyLevel::Body), Some(1024)));
@@ -272,11 +279,11 @@ async fn a_queue_has_its_properties_and_admits_the_senders_in_its_descriptor() {
     };
     assert!(permits("ldapalice").await, "by a group in a group");
     assert!(!permits("ldapmany").await);
-    let long = directory.queue_by_path(&path(&format!(r"ldapwin1\{LONG}"))).await.unwrap().unwrap();
+    let long = directory.queue_by_path(&path(&format!(r"ldapwin1\{LONG}")), CacheMode::Cached).await.unwrap().unwrap();
     assert_eq!(long.path.to_string(), format!(r"LDAPWIN1\{LONG}"));
     assert_eq!(directory.queue_by_guid(long.guid.unwrap()).await.unwrap().unwrap(), long);
     for other in [r"ldapwin1\other", r"ldapbare\LdapOrders", r"nobody\LdapOrders"] {
-        assert_eq!(directory.queue_by_path(&path(other)).await, Ok(None), "{other}");
+        assert_eq!(directory.queue_by_path(&path(other), CacheMode::Cached).await, Ok(None), "{other}");
     }
 }
 

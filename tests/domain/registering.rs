@@ -6,7 +6,7 @@ use base64ct::{Base64, Encoding as _};
 use mqbridge::internals::config::LdapConfig;
 use mqbridge::internals::directory::ldap::LdapDirectory;
 use mqbridge::internals::directory::published::read_public_keys;
-use mqbridge::internals::directory::{Directory, PublicKeys};
+use mqbridge::internals::directory::{CacheMode, Directory, PublicKeys};
 use mqbridge::internals::security::Groups;
 use mqbridge::internals::store::{Store, StoreOptions};
 use msmq::net::Clock;
@@ -272,7 +272,8 @@ async fn the_bridge_finds_its_own_queues_and_everyone_may_send() {
     let directory = LdapDirectory::new(ldap, Clock::start());
     for name in names {
         let path = format!("brnames\\{name}").parse().unwrap();
-        let queue = directory.queue_by_path(&path).await.unwrap().unwrap_or_else(|| panic!("{name}"));
+        let queue =
+            directory.queue_by_path(&path, CacheMode::Cached).await.unwrap().unwrap_or_else(|| panic!("{name}"));
         let access = queue.access.as_ref().unwrap();
         access.permit(&SenderId::None, Groups::default()).unwrap();
         let by_guid = directory.queue_by_guid(queue.guid.unwrap()).await.unwrap().unwrap();

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use mqbridge::internals::config::Config;
 use test_support::projected_volume::{ProjectedVolume, create_public_dir};
 use testkit::{SharedBroker, skip};
 

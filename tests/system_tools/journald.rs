@@ -50,7 +50,7 @@ fn the_real_journal_parses_the_fields_correctly() {
     ] {
         assert_eq!(first[name], value, "{name}");
     }
-    assert_eq!((&second["MESSAGE"], &second["PRIORITY"]), (&"store_failed".into(), &"3".into()));
+    assert_eq!((&second["MQBRIDGE_EVENT"], &second["PRIORITY"]), (&"store_failed".into(), &"3".into()));
 }
 
 /// Does nothing unless another test runs it in a process of its own.

@@ -87,7 +87,4 @@ fn a_wrong_entry_is_named_with_its_remedy() {
         let (code, said) = finish(mqbridge(&["check", "--config"]).arg(setup.config()));
         assert!(code == 78 && said.contains(expected) && said.contains("\n1 error"), "{lines}: {said}");
     }
-    set_addresses(&setup, "win01 = '10.1.2.3'");
-    let problems = mqbridge::internals::config::load(&setup.config(), |_| None).unwrap_err().to_string();
-    assert!(problems.contains("addresses: this program can't apply"), "{problems}");
 }

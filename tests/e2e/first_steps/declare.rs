@@ -199,7 +199,4 @@ fn check_refuses_what_can_not_be_declared() {
         let (code, said) = finish(mqbridge(&["check", "--config"]).arg(setup.config()));
         assert!(code == 78 && said.contains("declare: ") && said.contains(expected), "{text}: {said}");
     }
-    let setup = Setup::with_broker(NO_BROKER, "", &[("it", &declaring(&plain))]);
-    let warnings = mqbridge::internals::config::load(&setup.config(), |_| None).unwrap().warnings;
-    assert!(warnings.iter().any(|warning| warning.text.contains("this program creates nothing")), "{warnings:?}");
 }

@@ -53,7 +53,10 @@ async fn settled(
         let present = runs.lock().unwrap().clone();
         let waiting: Vec<_> = (0..routes).filter_map(|route| connector.held_up(&name(route))).collect();
         let go_on = present.values().filter(|run| **run >= MANY).count();
-        if go_on >= going && go_on + waiting.len() == routes && waiting.iter().all(|reason| reason.contains(words)) {
+        if go_on >= going
+            && go_on + waiting.len() == routes
+            && waiting.iter().all(|fault| fault.reveal().reason.contains(words))
+        {
             return waiting.len();
         }
         assert!(Instant::now() < deadline, "{present:?}, {waiting:?}");

@@ -56,7 +56,7 @@ impl<B: Broker> TestBroker for ProxiedBroker<B> {
         let (heartbeat, connect) = if self.freezes { (2, 5_000) } else { (60, 60_000) };
         let config = config(&format!("{}?connection_timeout={connect}", self.proxy.uri()));
         Box::new(make_with(BrokerConfig { heartbeat: Duration::from_secs(heartbeat), ..config }, |settings| {
-            self.broker.configure(settings)
+            self.broker.configure(settings);
         }))
     }
 

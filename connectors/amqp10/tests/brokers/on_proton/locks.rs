@@ -23,7 +23,7 @@ pub(super) async fn wait_for_renewal(broker: &ProtonBroker, counter: &str, locks
 #[tokio::test]
 async fn unsettled_messages_stay_locked_beyond_the_lock_duration() {
     let broker = broker_with_locks_of(2);
-    let connector = make_with(config(&broker.uri()), TestTokens::new(3_600_000).options());
+    let connector = make_with(config(&broker.uri()), |settings| settings.tokens = Some(TestTokens::new(3_600_000)));
     send(&connector, "q", 0..150).await;
     let (mut inlet, mut deliveries) = (inlet(&connector, "q").await, Vec::new());
     for _ in 0..150 {

@@ -76,7 +76,10 @@ async fn a_topic_is_refused_as_a_source() {
         assert_says(&inlet(&connector, source).await.receive().await, &["Err", remedy]);
         let mut problems = connector.missing(&[BrokerEntity::Queue(source.to_owned())], TIMEOUT).await.unwrap();
         problems.extend(connector.unfit(&[source.to_owned()], TIMEOUT).await.unwrap());
-        assert!(problems.len() == 1 && problems[0].contains(remedy), "{profile:?} {source}: {problems:?}");
+        assert!(
+            problems.len() == 1 && problems[0].reveal().reason.contains(remedy),
+            "{profile:?} {source}: {problems:?}"
+        );
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use connector_amqp10::{AccessToken, Amqp10Connector, TokenSource};
 use connector_api::conformance::numbered;
-use connector_api::{Connector, DeliveryError, Fault, Secret};
+use connector_api::{Connector, DeliveryError, Fault, FaultKind, Secret};
 use futures_util::future::{BoxFuture, join_all};
 use serde_json::{Value, json};
 use testkit::{BrokerProfile, ProtonBroker};
@@ -33,7 +33,7 @@ impl TestTokens {
 
     fn connector(self: &Arc<Self>, broker: &ProtonBroker) -> Amqp10Connector {
         make_with(config(&format!("amqp://127.0.0.1:{}", broker.port())), |settings| {
-            settings.tokens = Some(self.clone())
+            settings.tokens = Some(self.clone());
         })
     }
 }
@@ -41,7 +41,7 @@ impl TestTokens {
 impl TokenSource for TestTokens {
     fn token(&self) -> BoxFuture<'_, Result<AccessToken, Fault>> {
         let token = |text| AccessToken::jwt(Secret::new(text), now() + self.lifetime_ms);
-        Box::pin(ready(self.next.lock().unwrap().map(token).map_err(str::to_owned)))
+        Box::pin(ready(self.next.lock().unwrap().map(token).map_err(|why| Fault::plain(FaultKind::Login, why))))
     }
 }
 

@@ -25,7 +25,7 @@ fn a_named_list_is_an_array_of_any_length() {
 
             let [name, property] = match shape {
                 JsonShape::Stable => ["Name", "Parts"],
-                _ => ["b:Name", "_x003C_Parts_x003E_k__BackingField"],
+                JsonShape::Literal => ["b:Name", "_x003C_Parts_x003E_k__BackingField"],
             };
             let parts = items(count, |n| json!({name: format!("w{n}")}));
             let basket = &read("basket", &["Basket/Parts/Part", "Counts/int"])["Basket"];
