@@ -102,7 +102,7 @@ impl Store {
     }
 
     pub(crate) fn guid_senders(&self) -> Result<Vec<[u8; 16]>, StoreError> {
-        let notes = self.writer.shared.read(|transaction| read(transaction, GUID_SENDER))?;
+        let notes = self.writer.shared.read(|transaction| read(transaction, GUID_SENDER, COPIED))?;
         Ok(notes.into_iter().filter_map(|(key, _)| key.try_into().ok()).collect())
     }
 
@@ -140,9 +140,19 @@ impl Store {
 
     /// Returns all committed notes of a category.
     pub fn notes(&self, subject: NoteCategory) -> Result<Vec<NoteEntry>, StoreError> {
-        self.writer.shared.read(|transaction| read(transaction, subject.prefix()))
+        self.decoded_notes(subject, COPIED)
+    }
+
+    /// Like [`notes`](Self::notes), without a copy of each. Leaves out those that `decode` does not understand.
+    pub(crate) fn decoded_notes<T>(&self, subject: NoteCategory, decode: Decode<T>) -> Result<Vec<T>, StoreError> {
+        self.writer.shared.read(|transaction| read(transaction, subject.prefix(), decode))
     }
 }
+
+/// Takes a note's key and value.
+type Decode<T> = fn(&[u8], &[u8]) -> Option<T>;
+
+const COPIED: Decode<NoteEntry> = |key, value| Some((key.to_vec(), value.to_vec()));
 
 fn access_lists_key(queue: &str) -> Vec<u8> {
     [b"a", queue.as_bytes()].concat()
@@ -165,17 +175,17 @@ pub(crate) fn notes_in(path: &Path, subject: NoteCategory) -> Result<Vec<NoteEnt
         if let Err(redb::TableError::TableDoesNotExist(_)) = reading.open_table(schema::NOTES) {
             return Ok(Vec::new());
         }
-        read(&reading, subject.prefix())
+        read(&reading, subject.prefix(), COPIED)
     });
     rows.map_err(|fault| StoreError::Disk(format!("{}: {}", path.display(), fault.why)))
 }
 
-fn read(reading: &redb::ReadTransaction, prefix: u8) -> Result<Vec<NoteEntry>, DatabaseFailure> {
+fn read<T>(reading: &redb::ReadTransaction, prefix: u8, decode: Decode<T>) -> Result<Vec<T>, DatabaseFailure> {
     let table = reading.open_table(schema::NOTES)?;
     let mut rows = Vec::new();
     for entry in table.range(&[prefix][..]..&[prefix + 1][..])? {
         let (key, value) = entry?;
-        rows.push((key.value().get(1..).unwrap_or_default().to_vec(), value.value().to_vec()));
+        rows.extend(decode(key.value().get(1..).unwrap_or_default(), value.value()));
     }
     Ok(rows)
 }

@@ -3,6 +3,8 @@
 mod names;
 mod stored;
 
+use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -176,11 +178,14 @@ impl Senders {
         }
     }
 
-    /// Removes the machines without a name whose last message was before `time`.
+    /// Removes the machines whose last message was before `time`, except for the latest of each name. The others are
+    /// the former GUIDs of a reinstalled machine.
     pub(crate) fn forget_silent_since(&self, time: u64) {
         let is_silent = |sender: &Sender| sender.last_message.is_some_and(|last| last < time);
-        let silent = self.all().into_iter().filter(|(_, sender)| is_silent(sender));
-        for (machine, _) in silent.filter(|(machine, sender)| self.names.of_sender(*machine, sender).is_none()) {
+        let (mut all, mut names) = (self.all(), HashSet::new());
+        all.sort_unstable_by_key(|(_, sender)| Reverse(sender.last_message));
+        all.retain(|(machine, sender)| !self.names.of_sender(*machine, sender).is_some_and(|name| names.insert(name)));
+        for (machine, _) in all.into_iter().filter(|(_, sender)| is_silent(sender)) {
             let mut table = self.table.lock();
             if table.senders.peek(&machine).is_some_and(is_silent) {
                 table.senders.pop(&machine);

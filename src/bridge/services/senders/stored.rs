@@ -22,10 +22,9 @@ struct StoredSender {
 
 impl Senders {
     pub(crate) fn load(store: &Store, names: Names) -> Result<Self, StoreError> {
-        let notes = store.notes(NoteCategory::Sender)?;
         // A machine whose note is damaged is listed again with its next message.
-        let mut stored: Vec<_> = notes.iter().filter_map(|(key, value)| decode(key, value)).collect();
-        stored.sort_by_key(|(_, sender)| sender.last_message);
+        let mut stored = store.decoded_notes(NoteCategory::Sender, decode)?;
+        stored.sort_unstable_by_key(|(_, sender)| sender.last_message);
         let senders = Self::new(names);
         let mut table = senders.table.lock();
         for (machine, sender) in stored {

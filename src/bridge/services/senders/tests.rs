@@ -46,6 +46,14 @@ fn a_machine_with_a_name_outlasts_a_full_list_and_any_silence() {
 }
 
 #[test]
+fn the_former_guid_of_a_reinstalled_machine_is_forgotten() {
+    let senders = list();
+    (0..2).for_each(|machine| senders.accepted(guid(machine), Some(ip(3)), "orders", None, 1 + machine as u64));
+    senders.forget_silent_since(9);
+    assert_eq!((find(&senders, 0), find(&senders, 1).is_some()), (None, true));
+}
+
+#[test]
 fn an_address_names_a_machine_unless_several_share_it() {
     let senders = list();
     let name = |host| senders.name_of(guid(0), Some(ip(host)));

@@ -20,7 +20,7 @@ use crate::text::{counted, exact_span, timestamp};
 /// A crash loses this much of the list.
 const SAVE_INTERVAL: Duration = Duration::from_mins(2);
 const SUMMARY_INTERVAL: Duration = Duration::from_hours(1);
-/// A machine without a name leaves the list after this silence.
+/// A machine leaves the list after this silence, unless it is the latest one with its name.
 const MAX_SILENCE: Duration = Duration::from_hours(90 * 24);
 /// How often host names are resolved, and how soon a lookup without an answer is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_mins(10);
