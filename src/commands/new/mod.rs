@@ -139,6 +139,14 @@ fn adapt(text: &str, args: &NewArgs) -> Result<String, NewError> {
         if !is_connection_string(uri) {
             connector.remove("uri_file");
             connector.remove("connection_string");
+            // These keys of the template would conflict with the URI.
+            if uri.contains('@') {
+                connector.remove("user");
+                connector.remove("password_file");
+            }
+            if uri.starts_with("amqp://") {
+                connector.remove("tls");
+            }
             set_list(connector, "uris", uri);
         } else if let Some(item) = connector.get_mut("connection_string") {
             *item = toml_edit::value(uri);

@@ -106,7 +106,8 @@ async fn a_refused_second_lock_makes_the_route_lock_one_message_at_a_time() {
         // The first message is still locked at the second start.
         setup.system.confirm_after(Duration::from_hours(1));
         let running = setup.start().await;
-        until("a second start", || count(&windows, CallKind::Start) >= 2).await;
+        // Only then is no call open, which the jump of the clock would end with a timeout and a further login.
+        until("the first message is locked again", || running.report().pulls[0].pulled_messages == 2).await;
         setup.system.confirm_after(Duration::ZERO);
         pass(Duration::from_hours(1)).await;
         let mut ordinals = drained(&windows, &setup, &running).await;

@@ -18,6 +18,12 @@ fn both_security_modes_and_signatures_work_word_for_word() {
 }
 
 #[test]
+fn the_production_site_works_word_for_word_on_the_newest_rabbitmq() {
+    let Some(()) = testkit::require("rabbitmq-4", testkit::Release::Newest.install_if_missing()) else { return };
+    walkthrough::run_production();
+}
+
+#[test]
 fn a_migration_and_its_way_back_work_word_for_word() {
     walkthrough::run("migrating.md");
 }

@@ -3,7 +3,7 @@
 //!
 //! | In the page | What happens |
 //! | --- | --- |
-//! | a block `sh` | Each command runs in `sh` and must succeed. `cd` holds for all later ones |
+//! | a block `sh` | Each command runs in `sh` and must succeed. `cd` and `export` hold for all later ones |
 //! | `mqbridge run`, and a `consumer.py` | gets a terminal of its own; the page goes on when it is ready |
 //! | a link `[up to step N](getting-started.md#…)` | Getting started runs up to the end of that step |
 //! | a link `[clean up](getting-started.md#clean-up)` | That section runs, and the rest of the page is left out |
@@ -19,8 +19,9 @@
 //!
 //! The only substitutions are these, because fixed ports may be taken:
 //!
-//! * The ports 5672, 15672, 9180 and 1801 to 1809 become free ports: in commands, and in the files that the page
+//! * The ports 5672, 15672, 9180 and 1801 to 1808 become free ports: in commands, and in the files that the page
 //!   or `mqbridge new` has written. Output is translated back.
+//! * The broker and the authority of the production site become the private ones, which `sudo rabbitmqctl` reaches too.
 //! * `send` without `--port` and `receive` without `--listen` get the substitute for their default.
 //!
 //! `python3` is `MQBRIDGE_TEST_PYTHON` if that is set, because it needs pika and cryptography. The package's
@@ -36,7 +37,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
-use testkit::{BrokerOptions, PortBlock, PrivateBroker};
+use testkit::{BrokerOptions, PortBlock, PrivateBroker, Release, Tls};
 
 use crate::harness::process::TIMEOUT;
 use crate::harness::terminal::{CapturedCommand, finish};
@@ -46,6 +47,9 @@ const REPEATABLE: [&str; 4] = ["mqbridge status", "mqbridge queue peek", "mqbrid
 /// Marks a command that takes messages from RabbitMQ. Each retry shows only those that have arrived since.
 const TAKES_MESSAGES: &str = "ack_requeue_false";
 const CLEAN_UP: &str = "## Clean up\n";
+const AUTHORITY: &str = "/usr/local/share/ca-certificates/corp.crt";
+/// The offset of the management API's port for HTTPS.
+const MANAGEMENT_TLS: u16 = 9;
 const DOCUMENTS: &str = "/usr/share/doc/mqbridge";
 /// The commands that run until Ctrl-C, each with the text that it prints when it is ready.
 const LONG_RUNNING: [(&str, &str); 3] =
@@ -53,7 +57,7 @@ const LONG_RUNNING: [(&str, &str); 3] =
 
 /// Runs the page `docs/NAME`.
 pub(crate) fn run(name: &str) {
-    let mut reader = WalkthroughRunner::new();
+    let mut reader = WalkthroughRunner::new(BrokerOptions::default());
     reader.follow(&with_steps_of_getting_started(&page(name)));
     assert_eq!(reader.broker.rabbitmqctl(&["list_vhosts", "--silent"]).unwrap().trim(), "/");
     assert_eq!(reader.broker.rabbitmqctl(&["list_queues", "--silent"]).unwrap().trim(), "");
@@ -63,7 +67,13 @@ pub(crate) fn run(name: &str) {
 
 /// Runs a text in the form of a page.
 pub(crate) fn run_text(text: &str) {
-    WalkthroughRunner::new().follow(text);
+    WalkthroughRunner::new(BrokerOptions::default()).follow(text);
+}
+
+/// Runs `docs/production.md`, against the newest RabbitMQ with TLS.
+pub(crate) fn run_production() {
+    let options = BrokerOptions { tls: Tls::Plain, release: Some(Release::Newest), ..BrokerOptions::default() };
+    WalkthroughRunner::new(options).follow(&page("production.md"));
 }
 
 fn page(name: &str) -> String {
@@ -86,6 +96,13 @@ fn python() -> PathBuf {
     std::env::var_os("MQBRIDGE_TEST_PYTHON").map_or_else(|| "python3".into(), |path| std::path::absolute(path).unwrap())
 }
 
+/// Returns a command without arguments, with its environment, in the words of a shell.
+fn in_shell(command: &Command) -> String {
+    let variables =
+        command.get_envs().filter_map(|(name, value)| Some(format!("{}='{}'", name.display(), value?.display())));
+    format!("env -i {} '{}'", variables.collect::<Vec<_>>().join(" "), command.get_program().display())
+}
+
 fn is_package_installed() -> bool {
     std::env::var_os("MQBRIDGE_TEST_PACKAGE").is_some()
 }
@@ -96,14 +113,14 @@ struct WalkthroughRunner {
     broker: PrivateBroker,
     ports: PortBlock,
     home: TempDir,
-    /// The `cd` commands so far.
+    /// The `cd` and `export` commands so far.
     prelude: String,
     /// The finished commands of the last block, with their output.
     last_block: Vec<(String, String)>,
 }
 
 impl WalkthroughRunner {
-    fn new() -> Self {
+    fn new(options: BrokerOptions) -> Self {
         testkit::install_jq_if_missing().unwrap();
         let home = tempfile::tempdir().unwrap();
         assert!(!home.path().starts_with(env!("CARGO_MANIFEST_DIR")), "the temporary folder is in the checkout");
@@ -118,9 +135,19 @@ impl WalkthroughRunner {
             assert_eq!(code, 0, "{text}");
         }
         let plugins = ["rabbitmq_management"].into();
-        let broker = PrivateBroker::new(BrokerOptions { plugins, ..BrokerOptions::default() }).unwrap();
-        broker.start().unwrap();
+        let broker = PrivateBroker::new(BrokerOptions { plugins, ..options }).unwrap();
         let ports = PortBlock::claim().unwrap();
+        if let Some(certificates) = broker.certificates() {
+            let (file, port) = (broker.directory().join("rabbitmq.conf"), ports.port(MANAGEMENT_TLS));
+            let https = format!(
+                "management.ssl.ip = 127.0.0.1\nmanagement.ssl.port = {port}\nmanagement.ssl.certfile = {}\n\
+                 management.ssl.keyfile = {}\n",
+                certificates.server_file().display(),
+                certificates.server_key_file().display()
+            );
+            fs::write(&file, fs::read_to_string(&file).unwrap() + &https).unwrap();
+        }
+        broker.start().unwrap();
         Self { terminals: Vec::new(), broker, ports, home, prelude: String::new(), last_block: Vec::new() }
     }
 
@@ -155,8 +182,8 @@ impl WalkthroughRunner {
     fn type_block(&mut self, block: &str) {
         self.last_block.clear();
         for command in block.replace("\\\n", "").lines() {
-            if command.starts_with("cd ") {
-                self.prelude.extend([command, "\n"]);
+            if command.starts_with("cd ") || command.starts_with("export ") {
+                self.prelude.extend([&self.substitute(command), "\n"]);
             } else if let Some((_, ready)) = LONG_RUNNING.iter().find(|(part, _)| command.contains(part)) {
                 let mut terminal = CapturedCommand::start(&mut self.shell(&format!("exec {command}")));
                 terminal.wait_for(ready);
@@ -241,6 +268,7 @@ impl WalkthroughRunner {
         let mut command = Command::new("/bin/sh");
         let path = format!("{}:/usr/bin:/bin", self.home.path().join("bin").display());
         let script = script.replace("python3 ", &format!("'{}' -u ", python().display()));
+        let script = script.replace("sudo rabbitmqctl", &in_shell(&self.broker.rabbitmqctl_command()));
         let script = script.replace(DOCUMENTS, &format!("'{}'", std::env::current_dir().unwrap().display()));
         command.args(["-ec", &format!("{}{script}", self.prelude)]).current_dir(self.home.path().join("empty"));
         command.env_clear().env("PATH", path).env("HOME", self.home.path()).env("RABBIT_URI", self.broker.uri());
@@ -272,7 +300,14 @@ impl WalkthroughRunner {
         let others = [(5672, self.broker.port()), (15672, self.broker.management_port()), (9180, self.ports.port(0))];
         let mut pairs =
             others.map(|(fixed, free)| (format!("127.0.0.1:{fixed}"), format!("127.0.0.1:{free}"))).to_vec();
-        for offset in 1..=9 {
+        if let Some(certificates) = self.broker.certificates() {
+            let ports = [(5671, self.broker.tls_port()), (15671, self.ports.port(MANAGEMENT_TLS))];
+            pairs.extend(
+                ports.map(|(fixed, free)| (format!("rabbit1.corp.example:{fixed}"), format!("localhost:{free}"))),
+            );
+            pairs.push((AUTHORITY.to_owned(), certificates.authority_file().display().to_string()));
+        }
+        for offset in 1..=8 {
             let (fixed, free) = (1800 + offset, self.ports.port(offset));
             pairs.extend(
                 ["127.0.0.1:", "--port "].map(|before| (format!("{before}{fixed}"), format!("{before}{free}"))),

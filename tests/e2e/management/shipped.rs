@@ -66,7 +66,10 @@ fn the_templates() {
         let (name, definitions) = (template.file_name().unwrap().to_str().unwrap(), template.join("definitions.json"));
         let mut routes =
             fs::read_dir(template.join("routes")).unwrap().map(|it| fs::read_to_string(it.unwrap().path()));
-        if !definitions.exists() && !routes.any(|text| text.unwrap().contains("\ndeclare = true")) {
+        // The walkthrough of docs/production.md checks that template online.
+        if name == "production"
+            || !definitions.exists() && !routes.any(|text| text.unwrap().contains("\ndeclare = true"))
+        {
             continue;
         }
         let (site, folder, ports) =

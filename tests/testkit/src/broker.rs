@@ -204,9 +204,14 @@ impl PrivateBroker {
 
     /// Runs `rabbitmqctl` against the node (about 0.3 s) and returns what it printed.
     pub fn rabbitmqctl(&self, arguments: &[&str]) -> Result<String, TestkitError> {
+        run(self.rabbitmqctl_command().arg("-q").args(arguments))
+    }
+
+    /// Returns `rabbitmqctl` with the environment that leads it to the node.
+    pub fn rabbitmqctl_command(&self) -> Command {
         let mut command = Command::new(self.script("rabbitmqctl"));
         self.environment(&mut command);
-        run(command.arg("-q").args(arguments))
+        command
     }
 
     /// Returns the user and system CPU time that the node has used since it started.
@@ -315,16 +320,21 @@ impl PrivateBroker {
     }
 
     fn await_service(&self, node: &mut Node, beam: Child) -> Result<(), TestkitError> {
-        let started = Instant::now();
+        let (started, mut last_progress) = (Instant::now(), (Instant::now(), 0));
         let beam = node.beam.insert(beam);
         loop {
-            if self.log().contains("Server startup complete") {
+            let log = self.log();
+            if log.contains("Server startup complete") {
                 return Ok(());
+            }
+            // On a busy machine a start can take any time, but its log keeps growing.
+            if log.len() != last_progress.1 {
+                last_progress = (Instant::now(), log.len());
             }
             let ended = beam.try_wait().map_err(TestkitError::running(SERVER))?;
             let reason = match ended {
                 Some(status) => format!("it exited with {status}"),
-                None if started.elapsed() > TIMEOUT => "it is still starting".to_owned(),
+                None if last_progress.0.elapsed() > TIMEOUT => "its start has stalled".to_owned(),
                 None => {
                     thread::sleep(POLL);
                     continue;
