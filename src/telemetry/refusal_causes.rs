@@ -21,12 +21,9 @@ pub(crate) const EXPIRED: &str = "expired";
 /// A message that is at most this many seconds old shows that its sender's clock is right.
 const ON_TIME: u64 = 60;
 
-/// The remedy for a body that none of the bridge's keys decrypts. Changing the sender's key comes last: it does not make
-/// the kept message readable, and may make the next ones unreadable for the other bridges.
-pub(crate) const OTHER_KEY_REMEDY: &str = "if the messages are for a retired key or another bridge's key, add that \
-    key to keys.former_key_files; if you have just made a new key, run mqbridge reload; if they are for the \
-    consumer's key, set security.mode = \"transparent\"; otherwise give the sender the bridge's public key, which \
-    mqbridge id prints";
+/// The remedy for a body that none of the bridge's keys decrypts.
+pub(crate) const OTHER_KEY_REMEDY: &str = "if it is a retired key or another bridge's key, add that key to \
+    keys.former_key_files; docs/encryption.md#bodies-for-another-key has the other causes";
 
 /// Outcome, cause and remedy. docs/events.md lists the outcomes with their classes.
 #[rustfmt::skip]

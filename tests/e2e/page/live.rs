@@ -144,7 +144,7 @@ fn the_page_and_the_command_show_the_same_problems() {
     let replay = format!("mqbridge queue replay failed --config {}", config.display());
     let expected = [
         "no route has the queue DIRECT=OS:bridge01\\private$\\nowhere; 1 message from 127.0.0.1 failed (can be replayed) → add a \
-         route, or correct the sender's queue name; then replay the failed messages; if one fails again, move it to the right route, or let its sender send it again and purge it",
+         route, or correct the sender's queue name; then replay the failed messages",
         &replay,
         "route aside: 1 failed message that the bridge could not deliver → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
         &replay,

@@ -87,13 +87,8 @@ pub(super) fn problem(group: &RefusalGroup, seen: &Observations) -> Problem {
     }
     let routes = if route.is_empty() { Vec::new() } else { vec![route.clone()] };
     let remedy = match (group.is_corrected, group.needs_replay()) {
-        (true, _) => "the cause may be corrected by now, so replay the failed messages; the replay says why any of \
-            them still fails"
-            .to_owned(),
-        (false, true) => format!(
-            "{remedy}; then replay the failed messages; if one fails again, move it to the right route, or let its \
-             sender send it again and purge it"
-        ),
+        (true, _) => "the cause may be corrected by now, so replay the failed messages".to_owned(),
+        (false, true) => format!("{remedy}; then replay the failed messages"),
         (false, false) if *discarded > 0 => format!("{remedy}; then have the discarded messages sent again"),
         (false, false) => remedy.to_owned(),
     };
