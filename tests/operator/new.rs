@@ -82,6 +82,17 @@ fn every_template_is_written_completely_and_passes_check() {
 }
 
 #[test]
+fn another_broker_replaces_the_login_and_the_authority_of_the_production_template() {
+    let folder = tempfile::tempdir().unwrap();
+    assert_eq!(
+        run_in(folder.path(), &["new", "--template", "production", "--broker", "amqp://me:s3cret@127.0.0.1"]).0,
+        0
+    );
+    let (_, said) = run_in(folder.path(), &["check"]);
+    assert!(said.contains("archive.pub does not exist") && said.contains("\n1 error"), "{said}");
+}
+
+#[test]
 fn the_default_has_routes_each_way_on_loopback_and_no_warning() {
     let folder = tempfile::tempdir().unwrap();
     assert_eq!(run_in(folder.path(), &["new"]).0, 0);
