@@ -31,7 +31,7 @@ services:
   # Runs before each start, and creates the queue manager's identity on the first one. It records that in record/identity,
   # which outlives the volume. If the volume is lost, it fails instead of creating another identity.
   identity:
-    image: mqbridge:0.7.0
+    image: mqbridge:0.8.0
     pull_policy: never
     command: ["init", "--if-new", "--record", "/record/identity"]
     environment: &environment
@@ -51,7 +51,7 @@ services:
       - ./record:/record
 
   mqbridge:
-    image: mqbridge:0.7.0
+    image: mqbridge:0.8.0
     pull_policy: never
     build:
       context: ..

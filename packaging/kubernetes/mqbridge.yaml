@@ -108,7 +108,7 @@ spec:
         # Creates the state only on an empty volume, so that a lost store still stops the bridge. Remove this
         # container after the first start if a lost volume should stop it too.
         - name: init
-          image: mqbridge:0.7.0
+          image: mqbridge:0.8.0
           args: ["init", "--if-new"]
           securityContext:
             readOnlyRootFilesystem: true
@@ -121,7 +121,7 @@ spec:
             - {name: secret, mountPath: /run/secrets/mqbridge, readOnly: true}
       containers:
         - name: mqbridge
-          image: mqbridge:0.7.0
+          image: mqbridge:0.8.0
           args: ["run", "--require-state"]
           ports:
             - {name: msmq, containerPort: 1801}
