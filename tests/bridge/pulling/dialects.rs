@@ -107,7 +107,8 @@ async fn a_refused_second_lock_makes_the_route_lock_one_message_at_a_time() {
         setup.system.confirm_after(Duration::from_hours(1));
         let running = setup.start().await;
         // Only then is no call open, which the jump of the clock would end with a timeout and a further login.
-        until("the first message is locked again", || running.report().pulls[0].pulled_messages == 2).await;
+        let pulled = || serde_json::json!(running.report())["pulls"][0]["pulled_messages"].take();
+        until("the first message is locked again", || pulled() == 2).await;
         setup.system.confirm_after(Duration::ZERO);
         pass(Duration::from_hours(1)).await;
         let mut ordinals = drained(&windows, &setup, &running).await;

@@ -96,11 +96,13 @@ fn python() -> PathBuf {
     std::env::var_os("MQBRIDGE_TEST_PYTHON").map_or_else(|| "python3".into(), |path| std::path::absolute(path).unwrap())
 }
 
-/// Returns a command without arguments, with its environment, in the words of a shell.
-fn in_shell(command: &Command) -> String {
+/// Returns the node's `rabbitmqctl` in the words of a shell. `env` finds it in the `PATH`, and would take its path, which
+/// can contain `=`, for a variable.
+fn rabbitmqctl(broker: &PrivateBroker) -> String {
+    let command = broker.rabbitmqctl_command();
     let variables =
         command.get_envs().filter_map(|(name, value)| Some(format!("{}='{}'", name.display(), value?.display())));
-    format!("env -i {} '{}'", variables.collect::<Vec<_>>().join(" "), command.get_program().display())
+    format!("env -i {} rabbitmqctl", variables.collect::<Vec<_>>().join(" "))
 }
 
 fn is_package_installed() -> bool {
@@ -268,7 +270,7 @@ impl WalkthroughRunner {
         let mut command = Command::new("/bin/sh");
         let path = format!("{}:/usr/bin:/bin", self.home.path().join("bin").display());
         let script = script.replace("python3 ", &format!("'{}' -u ", python().display()));
-        let script = script.replace("sudo rabbitmqctl", &in_shell(&self.broker.rabbitmqctl_command()));
+        let script = script.replace("sudo rabbitmqctl", &rabbitmqctl(&self.broker));
         let script = script.replace(DOCUMENTS, &format!("'{}'", std::env::current_dir().unwrap().display()));
         command.args(["-ec", &format!("{}{script}", self.prelude)]).current_dir(self.home.path().join("empty"));
         command.env_clear().env("PATH", path).env("HOME", self.home.path()).env("RABBIT_URI", self.broker.uri());

@@ -7,7 +7,7 @@ use base64ct::{Base64, Encoding};
 use bytes::{Bytes, BytesMut};
 use mqbridge::internals::security::{
     Authenticity, Certificate, Cipher, CipherPolicy, ClaimedSender, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring,
-    PrivateKey, PublicKey, SenderIdentity, SignaturePolicy, SignatureVersion, Trust, VerifiedSignature,
+    PrivateKey, PublicKey, SignaturePolicy, SignatureVersion, Trust, VerifiedSignature,
 };
 use msmq::wire::{FrameSplitter, MAX_PACKET_SIZE, Packet, SecurityHeader, SecurityItem, UserMessage};
 use rand::{TryCryptoRng, TryRng};
