@@ -32,6 +32,7 @@ fn a_ready_bridge_says_so_once() {
     assert_documented(&line);
     assert_eq!(line["routes"], 1);
     assert_eq!(bridge.wait_for_event("heartbeat")["routes"], 1);
+    assert_eq!(bridge.count("heartbeat"), 1);
     assert_eq!(line["address"], bridge.address.to_string());
     assert_eq!(total(bridge, "ready"), 1);
 }

@@ -129,7 +129,6 @@ impl Bridge {
         }));
         internal.drop_orphaned_queues().await;
         internal.warn_of_orphaned_queues(|_| true);
-        view.spawn_tasks(&mut background, locator.clone(), drain);
         background.spawn(write_overdue(services.store.clone(), routes.clone(), clock, drain.clone()));
         if let Some(objects) = DirectoryPoller::of(directory, &routes, &manager.name, guid, clock) {
             background.spawn(objects.run(drain.clone()));
@@ -154,6 +153,8 @@ impl Bridge {
         let (operations, losses) = RouteSupervisor::new(dependencies, active_routes.clone());
         let return_routes = config.return_routes.iter().map(|route| Arc::new(ReturnEntry::new(route.clone(), &[])));
         operations.run(ActiveRoutes::new(routes.now(), return_routes.collect(), connectors, &config))?;
+        // Only now, because these tasks read the active routes and their settings at once.
+        view.spawn_tasks(&mut background, locator.clone(), drain);
         let (settings, name, shared) = (link_settings(manager, guid), manager.name.clone(), operations.clone());
         let listener = ListenerContext { clock, settings, reception, sessions };
         let net = ports.serve(listener, active_routes, stop);
