@@ -106,10 +106,6 @@ impl Inlet for AmqpInlet {
                     Ok(Delivery { message: incoming(delivery), receipt })
                 }
                 Err(SubscriptionEnd::Channel(fault)) => Err(self.fail(fault)),
-                Err(SubscriptionEnd::Unanswered(fault)) => {
-                    self.routes.isolate(&self.route);
-                    Err(self.fail(fault))
-                }
                 Err(SubscriptionEnd::Cancelled) => {
                     // Since RabbitMQ 4.3 a consumer timeout also cancels the consumer. It can only occur with an
                     // unsettled delivery.
@@ -232,10 +228,8 @@ impl fmt::Debug for AmqpInlet {
 
 /// The reason why a subscription ended.
 enum SubscriptionEnd {
-    /// The broker closed the channel.
+    /// The broker has closed the channel, or has not answered a request on it.
     Channel(Fault),
-    /// The broker has not answered a request on the channel.
-    Unanswered(Fault),
     /// The broker cancelled the consumer.
     Cancelled,
     Connection(Option<Fault>),
@@ -259,7 +253,7 @@ impl Subscription {
         loop {
             let Some(consumer) = &mut self.consumer else { return Err(SubscriptionEnd::Cancelled) };
             if let Some(fault) = self.deliveries.unanswered() {
-                return Err(SubscriptionEnd::Unanswered(fault.clone()));
+                return Err(SubscriptionEnd::Channel(fault.clone()));
             }
             self.deliveries.requeue_pending();
             let is_connected = self.lost.borrow().is_none();

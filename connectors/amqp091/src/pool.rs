@@ -125,7 +125,7 @@ impl ConnectionPool {
                 number = 0;
                 continue;
             };
-            match open(link).await {
+            match open(Arc::clone(&link)).await {
                 Ok(opened) => return opened,
                 Err(OpenError::Full) => {
                     number += 1;
@@ -138,7 +138,7 @@ impl ConnectionPool {
                     continue;
                 }
                 Err(OpenError::Unanswered(fault)) => {
-                    self.routes.isolate(route);
+                    self.routes.on_unanswered(route, &link);
                     self.hold_up(route, fault);
                 }
                 Err(OpenError::Other(reason)) => self.log_retry(route, &reason),

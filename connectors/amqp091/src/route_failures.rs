@@ -7,6 +7,8 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
 
+use crate::connection::BrokerConnection;
+
 /// For this long after a request has made the broker close a connection, other queues may have the same trouble.
 const TROUBLE: Duration = Duration::from_mins(1);
 
@@ -55,6 +57,13 @@ impl RouteFailures {
 
     pub(crate) fn isolate(&self, route: &str) {
         self.records.lock().entry(route.to_owned()).or_default().is_isolated = true;
+    }
+
+    /// Isolates a route whose attempt has got no answer, unless the broker opens no channel for anybody.
+    pub(crate) fn on_unanswered(&self, route: &str, link: &BrokerConnection) {
+        if !link.unresponsive.is_cancelled() {
+            self.isolate(route);
+        }
     }
 
     pub(crate) fn end_isolation(&self, route: &str) {

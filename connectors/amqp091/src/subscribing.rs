@@ -1,8 +1,8 @@
 //! Subscribes to a queue without endangering the other consumers of the connection.
 //!
 //! RabbitMQ closes the whole connection if it cannot add a consumer, as to a quorum queue without a leader. AMQP cannot
-//! tell such a queue from an empty one, and any trial can take a message or delete an auto-delete queue. So trials begin
-//! only after the first such failure: for the route that has caused it, and for all queues that look empty.
+//! tell such a queue from an empty one, and a trial can use up one return of its messages or delete an auto-delete queue.
+//! So trials begin only after the first such failure: for the route that has caused it, and for all queues that look empty.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -59,12 +59,12 @@ impl Subscriber {
             SubscribeError::Refused(Fault::new(FaultKind::Other, cause, "correct from.queue"))
         })?;
         if self.routes.is_isolated(route) || self.routes.has_trouble() {
-            Box::pin(self.try_aside(link, route, &queue)).await.map_err(SubscribeError::Refused)?;
+            Box::pin(self.try_aside(link, options, &queue)).await.map_err(SubscribeError::Refused)?;
         }
         let subscribed = subscribe_on(link, queue, options).await;
         match subscribed {
             Err(SubscribeError::NotOpened(OpenError::Unanswered(fault))) => {
-                self.routes.isolate(route);
+                self.routes.on_unanswered(route, link);
                 return Err(SubscribeError::Refused(fault));
             }
             Err(SubscribeError::NotOpened(OpenError::Other(ref reason))) if is_failed_request(reason) => {
@@ -101,10 +101,16 @@ impl Subscriber {
     }
 
     /// Fails if a subscription would harm the shared connection. Without a side connection, the route has to risk it.
-    async fn try_aside(&self, link: &BrokerConnection, route: &str, queue: &ShortString) -> Result<(), Fault> {
+    async fn try_aside(
+        &self,
+        link: &BrokerConnection,
+        options: &InletOptions,
+        queue: &ShortString,
+    ) -> Result<(), Fault> {
+        let route = &options.route;
         let Ok(side) = self.side.open(&link.peer, self.routes.pause(route).is_some()).await else { return Ok(()) };
         // It has the consumer, which lapin would cancel if it were dropped first.
-        let tried = trial(&side.link, queue, route, self.routes.is_isolated(route)).await;
+        let tried = trial(&side.link, queue, options, self.routes.is_isolated(route)).await;
         side.close().await;
         let fault = match tried {
             Err(SubscribeError::NotOpened(OpenError::Unanswered(fault))) => fault,
@@ -125,11 +131,11 @@ impl Subscriber {
     }
 }
 
-/// Subscribes until the connection is closed. That returns the one message that the consumer may get.
+/// Subscribes until the connection is closed, which returns the messages that the consumer may get.
 async fn trial(
     link: &BrokerConnection,
     queue: &ShortString,
-    route: &str,
+    InletOptions { route, prefetch, .. }: &InletOptions,
     has_failed: bool,
 ) -> Result<Option<Consumer>, SubscribeError> {
     let counts = entity_checks::poll_counts(link, queue.as_str()).await?;
@@ -137,10 +143,15 @@ async fn trial(
         return Ok(None);
     }
     let channel = link.spare_channel().await?;
-    channel.qos(1).await?;
-    let consumer = channel.consume(queue, consumer_tag(route), FieldTable::default()).await?;
+    // With a smaller prefetch, it would take only some returned messages, and a quorum queue would put those last.
+    let prefetch = (*prefetch).max(1);
+    channel.qos(prefetch).await?;
+    let mut consumer = channel.consume(queue, consumer_tag(route), FieldTable::default()).await?;
     // `consume-ok` is sent before the queue has answered.
-    channel.qos(1).await?;
+    tokio::select! {
+        answer = channel.qos(prefetch) => answer?,
+        Some(Ok(_)) = consumer.next() => {}
+    }
     Ok(Some(consumer))
 }
 

@@ -126,8 +126,8 @@ fn missing_order_acknowledgments_are_a_problem_after_a_minute() {
 
 /// The bridges of these tests have no use for heartbeats, so only the route can notice.
 #[test]
-fn a_broker_that_answers_nothing_is_a_problem() {
-    check_step(&case(1, SAFE, (0, 0), 2), disturbance(Fault::ConnectionsStalled, None, 90));
+fn a_broker_that_answers_nothing_is_a_problem_and_costs_one_return() {
+    check_step(&case(1, SAFE, (0, 0), 1), disturbance(Fault::ConnectionsStalled, None, 90));
 }
 
 #[test]

@@ -6,8 +6,11 @@ use std::time::Duration;
 use connector_amqp091::Amqp091Connector;
 use connector_api::conformance::numbered;
 use connector_api::{Address, Connector, DeliveryError, Inlet, InletOptions, Outlet, Value};
+use futures_util::StreamExt;
 use futures_util::future::join_all;
-use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions, QueueDeleteOptions};
+use lapin::options::{
+    BasicConsumeOptions, ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions, QueueDeleteOptions,
+};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, ExchangeKind};
 use tokio::time::{Instant, sleep, timeout};
@@ -166,17 +169,25 @@ async fn act_on_member(fragile: &ExclusiveBroker, action: &str, queue: &Address)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn queues_without_a_leader_close_the_shared_connection_only_once() {
+async fn queues_without_a_leader_close_the_shared_connection_only_once_and_keep_their_order() {
     let fragile = ExclusiveBroker::turn().await;
     let peer = BrokerClient::at(fragile.broker.uri());
     let connector = connector(&[peer.uri()]);
     let mut outlet = open(&connector, "outward").await;
     let mut queues = Vec::new();
     for _ in 0..2 {
-        let queue = peer.queue(&[("x-queue-type", AMQPValue::LongString("quorum".into()))]).await;
+        let quorum = ("x-queue-type", AMQPValue::LongString("quorum".into()));
+        let queue = peer.queue(&[quorum, ("x-delivery-limit", AMQPValue::LongInt(20))]).await;
         for number in 0..3 {
             assert_eq!(deliver_one(&mut *outlet, numbered(&queue, number)).await, Ok(()));
         }
+        // A trial must also keep the order of messages that a consumer has returned.
+        let (former, channel) = peer.channel().await;
+        let name = queue.routing_key.as_str().into();
+        let consuming = channel.basic_consume(name, "".into(), BasicConsumeOptions::default(), FieldTable::default());
+        let mut consumer = consuming.await.unwrap();
+        assert_eq!(timeout(TIMEOUT, consumer.by_ref().take(3).count()).await, Ok(3));
+        former.close(200, "OK".into()).await.unwrap();
         act_on_member(&fragile, "stop_server", &queue).await;
         queues.push(queue);
     }
