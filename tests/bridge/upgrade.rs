@@ -1,6 +1,7 @@
 //! The bridge continues the work that the released version had in hand when it was killed.
 //! `tests/fixtures/upgrade/README.md` describes that state.
 
+mod format_5;
 mod shared_destination;
 mod shared_ledger;
 
