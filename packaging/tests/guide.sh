@@ -16,6 +16,7 @@ part "the trials work as printed"
 cd /usr/share/doc/mqbridge || exit
 ok env HOME=/root MQBRIDGE_TEST_PACKAGE=1 MQBRIDGE_TEST_SKIP_FAILS=1 "$2" --test-threads 2 word_for_word
 says "getting_started_works_word_for_word ... ok"
+says "the_production_site_works_word_for_word ... ok"
 tail --lines 2 $said
 is "the files that the trials have left in the service's state directory" "" "$(ls --almost-all /var/lib/mqbridge)"
 

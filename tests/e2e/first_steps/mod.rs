@@ -18,9 +18,15 @@ fn both_security_modes_and_signatures_work_word_for_word() {
 }
 
 #[test]
-fn the_production_site_works_word_for_word_on_the_newest_rabbitmq() {
+fn the_production_site_works_word_for_word() {
+    walkthrough::run_production(None);
+}
+
+/// Its name lacks `word_for_word`, because the machine that tests the package has only Debian's RabbitMQ.
+#[test]
+fn the_production_site_also_works_on_the_newest_rabbitmq() {
     let Some(()) = testkit::require("rabbitmq-4", testkit::Release::Newest.install_if_missing()) else { return };
-    walkthrough::run_production();
+    walkthrough::run_production(Some(testkit::Release::Newest));
 }
 
 #[test]

@@ -70,9 +70,9 @@ pub(crate) fn run_text(text: &str) {
     WalkthroughRunner::new(BrokerOptions::default()).follow(text);
 }
 
-/// Runs `docs/production.md`, against the newest RabbitMQ with TLS.
-pub(crate) fn run_production() {
-    let options = BrokerOptions { tls: Tls::Plain, release: Some(Release::Newest), ..BrokerOptions::default() };
+/// Runs `docs/production.md`, against a RabbitMQ with TLS.
+pub(crate) fn run_production(release: Option<Release>) {
+    let options = BrokerOptions { tls: Tls::Plain, release, ..BrokerOptions::default() };
     WalkthroughRunner::new(options).follow(&page("production.md"));
 }
 
