@@ -21,7 +21,7 @@ tests:
               description: >-
                 Prometheus can't read /metrics. Check the process (systemctl status mqbridge) and its log. Senders keep
                 their messages meanwhile.
-              runbook_url: docs/monitoring.md#mqbridgedown
+              runbook_url: docs/operations.md#read-the-log
 
   - name: 'MqbridgeDown is quiet'
     interval: 1m
@@ -51,7 +51,7 @@ tests:
               description: >-
                 It started more than twice within half an hour. Read the last log lines before each start. Without the
                 event failed, the process was killed from outside.
-              runbook_url: docs/monitoring.md#mqbridgerestarts
+              runbook_url: docs/operations.md#read-the-log
 
   - name: 'MqbridgeRestarts is quiet'
     interval: 1m
@@ -80,7 +80,7 @@ tests:
               summary: 'mqbridge on bridge01:9180 is not ready'
               description: >-
                 A required route can't forward, or the store is gone. /readyz names each cause.
-              runbook_url: docs/monitoring.md#mqbridgenotready
+              runbook_url: docs/troubleshooting.md
 
   - name: 'MqbridgeNotReady is quiet'
     interval: 1m
@@ -111,7 +111,7 @@ tests:
               description: >-
                 Its connector is not connected or is blocked, a message can't be forwarded, or its queue on Windows can't
                 be read. mqbridge status shows the reason. Messages wait in order.
-              runbook_url: docs/monitoring.md#mqbridgeroutenotready
+              runbook_url: docs/troubleshooting.md
 
   - name: 'MqbridgeRouteNotReady is quiet'
     interval: 1m
@@ -145,7 +145,7 @@ tests:
               description: >-
                 Another program has the queue on Windows open, so every bridge is a standby. Stop the old reader, or
                 remove the route.
-              runbook_url: docs/monitoring.md#mqbridgeonlystandbys
+              runbook_url: docs/pulling-routes.md#order-and-standbys
 
   - name: 'MqbridgeOnlyStandbys is quiet while one bridge pulls, and during a takeover'
     interval: 1m
@@ -184,7 +184,7 @@ tests:
               description: >-
                 connector_down and connector_retry in the log give the reason: the broker, the network or the login.
                 Messages wait on the bridge's disk.
-              runbook_url: docs/monitoring.md#mqbridgeconnectordown
+              runbook_url: docs/troubleshooting.md#on-the-side-of-rabbitmq
 
   - name: 'MqbridgeConnectorDown is quiet'
     interval: 1m
@@ -214,7 +214,7 @@ tests:
               summary: 'The broker behind connector rabbit on bridge01:9180 accepts no messages'
               description: >-
                 The broker has blocked its publishers because it lacks memory or disk space. Free some on the broker.
-              runbook_url: docs/monitoring.md#mqbridgeconnectorblocked
+              runbook_url: docs/troubleshooting.md#on-the-side-of-rabbitmq
 
   - name: 'MqbridgeConnectorBlocked is quiet'
     interval: 1m
@@ -246,7 +246,7 @@ tests:
                 If it is the queue of a route, mqbridge status shows what is wrong with the route. If the name begins
                 with outgoing, the machine can't be reached or accepts no messages; mqbridge status gives the reason
                 under destinations.
-              runbook_url: docs/monitoring.md#mqbridgemessageswait
+              runbook_url: docs/troubleshooting.md
 
   - name: 'MqbridgeMessagesWait is quiet'
     interval: 1m
@@ -292,7 +292,7 @@ tests:
               description: >-
                 Messages wait, and the machine acknowledges none of them, even if its session is open. mqbridge status
                 begins with the destination, the cause and what to do.
-              runbook_url: docs/monitoring.md#mqbridgedestinationstalled
+              runbook_url: docs/troubleshooting.md
       - eval_time: 7m
         alertname: MqbridgeDestinationStalled
         exp_alerts: []
@@ -329,7 +329,7 @@ tests:
                 They could not be forwarded, or an operator put them there. mqbridge queue failed shows the reason of
                 each. Remove the cause, then run mqbridge queue replay. If no route has the queue any more, restore the route
                 first.
-              runbook_url: docs/monitoring.md#mqbridgemessagessetaside
+              runbook_url: docs/troubleshooting.md#find-a-failed-message-and-replay-it
 
   - name: 'MqbridgeMessagesSetAside is quiet'
     interval: 1m
@@ -375,7 +375,7 @@ tests:
               summary: '2 failed messages in system$;deadxact on bridge01:9180'
               description: >-
                 mqbridge queue failed shows why. Fix the cause and run mqbridge queue replay failed, or purge them.
-              runbook_url: docs/monitoring.md#mqbridgedeadletters
+              runbook_url: docs/troubleshooting.md#find-a-failed-message-and-replay-it
 
   - name: 'MqbridgePossibleDuplicates fires'
     interval: 1m
@@ -396,7 +396,7 @@ tests:
               description: >-
                 The bridge could not tell redeliveries from new messages, and has sent them. possible_duplicate in the log
                 names each message. Give messages a unique message-id.
-              runbook_url: docs/monitoring.md#mqbridgepossibleduplicates
+              runbook_url: docs/guarantees.md#repeats-on-windows
 
   - name: 'MqbridgePossibleDuplicates is quiet'
     interval: 1m
@@ -426,7 +426,7 @@ tests:
               description: >-
                 A queue for failed messages has reached [store] refused_quota. message_discarded in the log names each
                 message. Replay or purge that queue, or raise the quota.
-              runbook_url: docs/monitoring.md#mqbridgemessagesdiscarded
+              runbook_url: docs/guarantees.md#when-a-message-is-discarded
 
   - name: 'MqbridgeMessagesDiscarded is quiet'
     interval: 1m
@@ -468,7 +468,7 @@ tests:
               description: >-
                 message_refused in the log (delivery_refused for a route to MSMQ) names the message and the
                 reason. Senders are notified only if they requested acknowledgments.
-              runbook_url: docs/monitoring.md#mqbridgemessagesrefused
+              runbook_url: docs/troubleshooting.md#refused
 
   - name: 'MqbridgeMessagesRefused is quiet'
     interval: 1m
@@ -510,7 +510,7 @@ tests:
                 message_refused in the log names the queue, the sending machine and the closest existing queue name. The
                 cause is a mistyped name, a missing route, or a name of this machine that accept_as lacks. Senders are
                 notified only if they requested acknowledgments.
-              runbook_url: docs/monitoring.md#mqbridgemessagesfornoroute
+              runbook_url: docs/troubleshooting.md#find-a-failed-message-and-replay-it
 
   - name: 'MqbridgeMessagesForNoRoute is quiet'
     interval: 1m
@@ -551,7 +551,7 @@ tests:
               description: >-
                 message_refused with this outcome names peer and sender. The sender's certificate is not registered, or
                 the messages are forged. The messages have failed.
-              runbook_url: docs/monitoring.md#mqbridgesignaturefailures
+              runbook_url: docs/troubleshooting.md#refused
 
   - name: 'MqbridgeSignatureFailures is quiet'
     interval: 1m
@@ -591,7 +591,7 @@ tests:
               description: >-
                 The bridge can't deliver order and final acknowledgments. The senders keep the messages, and their disks
                 fill. mqbridge status shows these machines under destinations, with PRIVATE=...\00000004.
-              runbook_url: docs/monitoring.md#mqbridgefinalacksowedrising
+              runbook_url: docs/guarantees.md#from-windows-to-the-bridge
 
   - name: 'MqbridgeFinalAcksOwedRising is quiet'
     interval: 1m
@@ -632,7 +632,7 @@ tests:
               description: >-
                 They stay with their senders. message_held in the log gives the reason: a quota is reached, the disk is
                 full or fails, or the directory is unreachable.
-              runbook_url: docs/monitoring.md#mqbridgemessagesheld
+              runbook_url: docs/network.md#when-messages-stay-on-the-sender
 
   - name: 'MqbridgeMessagesHeld is quiet'
     interval: 1m
@@ -662,7 +662,7 @@ tests:
               description: >-
                 mqbridge status --senders shows whether its messages fail. If none arrives, check the outgoing queue and
                 the sending program on that machine.
-              runbook_url: docs/monitoring.md#mqbridgesendersilent
+              runbook_url: docs/network.md#when-messages-stay-on-the-sender
 
   - name: 'MqbridgeSenderSilent is quiet for a machine that sends to another bridge, or has never sent'
     interval: 1m
@@ -697,7 +697,7 @@ tests:
               description: >-
                 Set both clocks by NTP. With a wrong clock, messages with short time limits fail as expired, or
                 live too long. Behind can also mean that a machine is sending a backlog.
-              runbook_url: docs/monitoring.md#mqbridgeclockskew
+              runbook_url: docs/troubleshooting.md#messages-expire
 
   - name: 'MqbridgeClockSkew fires, another way'
     interval: 1m
@@ -718,7 +718,7 @@ tests:
               description: >-
                 Set both clocks by NTP. With a wrong clock, messages with short time limits fail as expired, or
                 live too long. Behind can also mean that a machine is sending a backlog.
-              runbook_url: docs/monitoring.md#mqbridgeclockskew
+              runbook_url: docs/troubleshooting.md#messages-expire
 
   - name: 'MqbridgeClockSkew is quiet'
     interval: 1m
@@ -758,7 +758,7 @@ tests:
               description: >-
                 One machine is a clone of the other; duplicate_queue_manager in the log names both addresses. Reinstall
                 Message Queuing on the clone. Until then messages of one can be lost as duplicates of the other's.
-              runbook_url: docs/monitoring.md#mqbridgeduplicatequeuemanager
+              runbook_url: docs/network.md#cloned-and-restored-machines
 
   - name: 'MqbridgeDuplicateQueueManager is quiet'
     interval: 1m
@@ -789,7 +789,7 @@ tests:
               description: >-
                 sequence_gap or sequence_stale in the log names the machine. The cause is two machines with one GUID, a
                 clock that was set back, or a machine that was restored from a backup.
-              runbook_url: docs/monitoring.md#mqbridgeoutofsequence
+              runbook_url: docs/network.md#cloned-and-restored-machines
 
   - name: 'MqbridgeOutOfSequence is quiet'
     interval: 1m
@@ -821,7 +821,7 @@ tests:
               description: >-
                 At queue_manager.max_sessions further machines are refused. Raise it together with the limit of open
                 files. mqbridge status shows who is connected.
-              runbook_url: docs/monitoring.md#mqbridgesessionsnearlimit
+              runbook_url: docs/deployment.md#the-service
 
   - name: 'MqbridgeSessionsNearLimit is quiet'
     interval: 1m
@@ -856,7 +856,7 @@ tests:
               summary: '10% of the volume of the state directory of bridge01:9180 are free'
               description: >-
                 Find out what waits and why (mqbridge queue list), or enlarge the volume.
-              runbook_url: docs/monitoring.md#mqbridgestatevolumelow
+              runbook_url: docs/operations.md#keep-the-disk-from-filling
 
   - name: 'MqbridgeStateVolumeLow is quiet'
     interval: 1m
@@ -889,7 +889,7 @@ tests:
               summary: 'The volume of the state directory of bridge01:9180 is nearly full: 150B are free'
               description: >-
                 Free space now. When less than the reserve is free, senders have to keep their messages.
-              runbook_url: docs/monitoring.md#mqbridgestatevolumenearlyfull
+              runbook_url: docs/operations.md#keep-the-disk-from-filling
 
   - name: 'MqbridgeStateVolumeNearlyFull is quiet'
     interval: 1m
@@ -923,7 +923,7 @@ tests:
               description: >-
                 At [store] quota the bridge accepts no messages. mqbridge queue list shows what waits. Remove the cause,
                 or raise the quota.
-              runbook_url: docs/monitoring.md#mqbridgestorenearlyfull
+              runbook_url: docs/operations.md#keep-the-disk-from-filling
 
   - name: 'MqbridgeStoreNearlyFull is quiet'
     interval: 1m
@@ -957,7 +957,7 @@ tests:
               summary: 'Queue private$\orders on bridge01:9180 is 81% full'
               description: >-
                 At from.quota its messages are held or fail. mqbridge status shows why the route does not forward.
-              runbook_url: docs/monitoring.md#mqbridgequeuenearlyfull
+              runbook_url: docs/queues.md#which-queues-there-are
 
   - name: 'MqbridgeQueueNearlyFull is quiet'
     interval: 1m
@@ -991,7 +991,7 @@ tests:
               description: >-
                 store_failed or store_missing in the log gives the reason. The bridge acknowledges nothing until the
                 store can write. If the file is gone, do not stop the process.
-              runbook_url: docs/monitoring.md#mqbridgestorefailing
+              runbook_url: docs/backup.md#the-state-directory
 
   - name: 'MqbridgeStoreFailing fires, another way'
     interval: 1m
@@ -1013,7 +1013,7 @@ tests:
               description: >-
                 store_failed or store_missing in the log gives the reason. The bridge acknowledges nothing until the
                 store can write. If the file is gone, do not stop the process.
-              runbook_url: docs/monitoring.md#mqbridgestorefailing
+              runbook_url: docs/backup.md#the-state-directory
 
   - name: 'MqbridgeStoreFailing is quiet'
     interval: 1m
@@ -1044,7 +1044,7 @@ tests:
               description: >-
                 A reload was rejected, and the previous configuration stays in force. The log has a line for each error,
                 and mqbridge check shows the current ones. Correct them: until then a restart would fail.
-              runbook_url: docs/monitoring.md#mqbridgereloadfailed
+              runbook_url: docs/operations.md#change-the-configuration
 
   - name: 'MqbridgeReloadFailed is quiet'
     interval: 1m
@@ -1074,7 +1074,7 @@ tests:
               description: >-
                 directory_unreachable in the log names each server and the reason. Messages that need a lookup stay with
                 their senders.
-              runbook_url: docs/monitoring.md#mqbridgedirectorydown
+              runbook_url: docs/active-directory.md#when-active-directory-does-not-answer
 
   - name: 'MqbridgeDirectoryDown is quiet'
     interval: 1m

@@ -94,13 +94,15 @@ fn the_files_that_name_a_version_name_this_one() {
 
 /// `tests/e2e/kubernetes.rs` runs the example's configuration.
 #[test]
-fn the_kubernetes_example_has_the_settings_that_the_document_explains() {
+fn the_kubernetes_example_has_the_settings_that_the_bridge_needs() {
     let manifest = fs::read_to_string("packaging/kubernetes/mqbridge.yaml").unwrap();
-    let document = fs::read_to_string("docs/deployment.md").unwrap();
-    let section = document.split("\n## Kubernetes\n").nth(1).unwrap().split("\n## ").next().unwrap();
-    let settings: Vec<_> = section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
-    assert!(settings.len() >= 5, "{settings:?}");
-    for setting in settings {
+    for setting in [
+        "replicas: 1",
+        "fsGroup: 10001",
+        "defaultMode: 0440",
+        "publishNotReadyAddresses: true",
+        "externalTrafficPolicy: Local",
+    ] {
         assert!(manifest.lines().any(|line| line.trim() == setting), "the example has no {setting}");
     }
     assert!(manifest.contains("No Kubernetes cluster has run"));

@@ -44,6 +44,18 @@ fn the_pages_that_the_pilot_names_are_there() {
 }
 
 #[test]
+fn the_pages_that_the_alerts_name_are_there() {
+    let rules = std::fs::read_to_string("config/prometheus/alerts.yml").unwrap();
+    let links: Vec<_> = rules.lines().filter_map(|line| line.trim().strip_prefix("runbook_url: ")).collect();
+    assert!(links.len() > 10, "{links:?}");
+    for link in links {
+        let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+        let page = MarkdownPage::read(Path::new(file));
+        assert!(anchor.is_empty() || page.anchors().contains(anchor), "{link}");
+    }
+}
+
+#[test]
 fn every_page_is_in_the_summary_once() {
     let summary = MarkdownPage::read(Path::new("docs/SUMMARY.md"));
     let listed: Vec<PathBuf> = summary.links().iter().map(|(_, file)| beside(&summary.path, file)).collect();
