@@ -122,7 +122,7 @@ struct WalkthroughRunner {
 }
 
 impl WalkthroughRunner {
-    fn new(options: BrokerOptions) -> Self {
+    fn new(mut options: BrokerOptions) -> Self {
         testkit::install_jq_if_missing().unwrap();
         let home = tempfile::tempdir().unwrap();
         assert!(!home.path().starts_with(env!("CARGO_MANIFEST_DIR")), "the temporary folder is in the checkout");
@@ -136,8 +136,8 @@ impl WalkthroughRunner {
                 finish(Command::new("cp").arg(env!("CARGO_BIN_EXE_mqbridge")).arg(home.path().join("bin")));
             assert_eq!(code, 0, "{text}");
         }
-        let plugins = ["rabbitmq_management"].into();
-        let broker = PrivateBroker::new(BrokerOptions { plugins, ..options }).unwrap();
+        options.plugins.push("rabbitmq_management");
+        let broker = PrivateBroker::new(options).unwrap();
         let ports = PortBlock::claim().unwrap();
         if let Some(certificates) = broker.certificates() {
             let (file, port) = (broker.directory().join("rabbitmq.conf"), ports.port(MANAGEMENT_TLS));
