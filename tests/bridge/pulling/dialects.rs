@@ -106,9 +106,9 @@ async fn a_refused_second_lock_makes_the_route_lock_one_message_at_a_time() {
         // The first message is still locked at the second start.
         setup.system.confirm_after(Duration::from_hours(1));
         let running = setup.start().await;
-        // Only then is no call open, which the jump of the clock would end with a timeout and a further login.
-        let pulled = || serde_json::json!(running.report())["pulls"][0]["pulled_messages"].take();
-        until("the first message is locked again", || pulled() == 2).await;
+        // The refusal must have arrived, or the jump of the clock would end its call with a timeout and a further login.
+        let given_back = || serde_json::json!(running.report())["pulls"][0]["given_back_messages"].take();
+        until("the refusal", || given_back() == 1).await;
         setup.system.confirm_after(Duration::ZERO);
         pass(Duration::from_hours(1)).await;
         let mut ordinals = drained(&windows, &setup, &running).await;
