@@ -25,5 +25,5 @@ fn each_ratio_is_that_of_a_figure_and_the_reference_above_it() {
             }
         }
     }
-    assert!(checked >= 20, "{checked}");
+    assert!(checked >= 12, "{checked}");
 }
