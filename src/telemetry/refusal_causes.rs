@@ -23,7 +23,7 @@ const ON_TIME: u64 = 60;
 
 /// The remedy for a body that none of the bridge's keys decrypts.
 pub(crate) const OTHER_KEY_REMEDY: &str = "if it is a retired key or another bridge's key, add that key to \
-    keys.former_key_files; docs/encryption.md#bodies-for-another-key has the other causes";
+    keys.former_key_files; the manual has other causes under \"Bodies for another key\"";
 
 /// Outcome, cause and remedy. docs/events.md lists the outcomes with their classes.
 #[rustfmt::skip]
