@@ -22,8 +22,9 @@ pub(crate) const EXPIRED: &str = "expired";
 const ON_TIME: u64 = 60;
 
 /// The remedy for a body that none of the bridge's keys decrypts.
-pub(crate) const OTHER_KEY_REMEDY: &str = "if it is a retired key or another bridge's key, add that key to \
-    keys.former_key_files; the manual has other causes under \"Bodies for another key\"";
+pub(crate) const OTHER_KEY_REMEDY: &str = "for a retired or another bridge's key, add that key to \
+    keys.former_key_files; for the consumer's key, set security.mode = \"transparent\"; otherwise see \"Bodies for \
+    another key\" in the manual";
 
 /// Outcome, cause and remedy. docs/events.md lists the outcomes with their classes.
 #[rustfmt::skip]
