@@ -38,14 +38,16 @@ impl World<'_> {
         assert_eq!(self.ready() as usize, left);
     }
 
-    /// Appends the note with which version 0.6 raises the prefetch.
-    fn name_prefetch(&mut self, prefetch: usize) {
+    /// Stops the bridges, and appends the note with which version 0.6 raises the prefetch.
+    fn stop_and_name_prefetch(&mut self, prefetch: usize) {
         let ledger = self.ledger();
         let presence = json!({ "presence": {
             "guid": "", "name": "", "process": 0, "role": "gone", "settings": {}, "is_idle": false, "prefetch": prefetch,
         }});
         // A `Hello` of the same queue without a bridge, whose five records have the text behind 24 zeros.
         let header = &self.client.first_entry(&ledger)[..14];
+        // Only now, because a bridge that is stopped at once may not have written that entry.
+        self.stop_all();
         let mut note = [header, &[0; 32 + 24], format!("{:281}", presence.to_string()).as_bytes()].concat();
         note.extend(crc32fast::hash(&note).to_be_bytes());
         self.client.append(&ledger, &note, 1);
@@ -93,8 +95,7 @@ fn messages_that_grow_in_a_backlog_stay_in_their_queue() {
 #[test]
 fn a_bridge_ignores_the_prefetch_that_its_ledger_names() {
     check(&case(1, Settings::SHARED, (0, 0), 20), |world| {
-        world.stop_all();
-        world.name_prefetch(6000);
+        world.stop_and_name_prefetch(6000);
         world.send_small(4 * PREFETCH);
         world.begin_backlog();
         world.assert_holds_third_window();
