@@ -1,4 +1,4 @@
-//! The ratios in `docs/performance.md` follow from the figures beside them.
+//! The ratios of the rates by message size follow from the figures beside them.
 
 /// Returns the numbers of a cell such as `3,425/s (0.95), 101 µs (1.6)`.
 fn numbers(cell: &str) -> Vec<f64> {
@@ -8,7 +8,7 @@ fn numbers(cell: &str) -> Vec<f64> {
 
 #[test]
 fn each_ratio_is_that_of_a_figure_and_the_reference_above_it() {
-    let text = std::fs::read_to_string("docs/performance.md").unwrap();
+    let text = std::fs::read_to_string("docs/development/benchmarks.md").unwrap();
     let rows = text.lines().skip_while(|line| !line.starts_with("| Body |")).take_while(|line| !line.is_empty());
     let (mut references, mut checked) = ([(0.0, 0.0); 4], 0);
     for row in rows.skip(2) {
@@ -25,5 +25,5 @@ fn each_ratio_is_that_of_a_figure_and_the_reference_above_it() {
             }
         }
     }
-    assert!(checked >= 12, "{checked}");
+    assert!(checked >= 20, "{checked}");
 }
