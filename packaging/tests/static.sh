@@ -55,7 +55,9 @@ for program in "$@"; do
 
     part "${program##*/} finds the broker and a machine in DNS, and carries a message both ways"
     ok "${run[@]}" new --broker amqp://guest:guest@broker.test.lan:5672/%2f
-    sed --in-place '/^win01 = /d' mqbridge.toml
+    # The message is encrypted, so its plaintext needs a permission for each further hop.
+    sed --in-place '/^win01 = /d; /^uris = /a trusted_network = true' mqbridge.toml
+    printf '[security]\nencrypt = "none"\n' >>routes/to-win01.toml
     "${run[@]}" run >bridge.log 2>&1 &
     bridge=$!
     "${run[@]}" receive --listen 127.0.0.2:1801 >received 2>&1 &
