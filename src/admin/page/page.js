@@ -16,6 +16,8 @@ const FIRST_ROWS = 25;
 const FIRST_PROBLEMS = 12;
 // On a phone each row is a card, so a table with more rows than this shows only the troubled ones at first.
 const FEW_ROWS = 5;
+// If the rows are ranked instead, it shows this many, which fill most of a screen.
+const TOP_ROWS = 2;
 const PHONE = matchMedia('(max-width: 56rem)');
 // A row keeps its place this long after it has recovered, so that one that fails repeatedly does not jump about.
 const SETTLE_MS = 60000;
@@ -187,7 +189,7 @@ function table(section, caption, columns, rows, key, { why, isTroubled, isRanked
 
   const troubled = new Set(isTroubled ? rows.filter(isTroubled) : []);
   const [first, others] = byTrouble(rows, (row) => `${section.id} ${key(row)}`, troubled);
-  const limit = Math.min(FIRST_ROWS, PHONE.matches && rows.length > FEW_ROWS ? (isRanked ? FEW_ROWS : first.length) : rows.length);
+  const limit = Math.min(FIRST_ROWS, PHONE.matches && rows.length > FEW_ROWS ? (isRanked ? TOP_ROWS : first.length) : rows.length);
   const summary = `${troubled.size ? count(troubled.size) : 'None'} of ${count(rows.length)} ${troubled.size > 1 ? 'need' : 'needs'} attention.`;
   const drawn = fold(place, caption, first.concat(others), limit, isTroubled ? summary : null);
   place.hidden = drawn.length === 0;

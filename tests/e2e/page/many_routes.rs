@@ -13,6 +13,7 @@ fn open(browser: &mut Browser) -> MockStatusServer {
     browser.open(&format!("http://{}/", stage.address), SMALL_PHONE).unwrap();
     wait(browser, "document.querySelectorAll('#set-aside tbody tr').length === 5");
     wait(browser, "document.querySelector('#routes .area') !== null");
+    wait(browser, "document.querySelector('#senders tbody tr') !== null");
     stage
 }
 
@@ -48,6 +49,8 @@ fn only_troubled_routes_are_shown_until_the_others_are_unfolded() {
     assert_eq!(names(&mut browser, "#routes tr"), ["audit", "shipping", "shop-09"]);
     assert_eq!(names(&mut browser, "#return-routes tr"), ["stock"]);
     assert_eq!(names(&mut browser, "#destinations tr"), [r"DIRECT=OS:wms01\private$\stock"]);
+    assert_eq!(names(&mut browser, "#senders tr"), ["site01", "site02"]);
+    assert_eq!(text(&mut browser, "#senders button"), "Show all 13");
     assert_eq!(names(&mut browser, "#sessions tr"), [""; 0]);
     assert_eq!(text(&mut browser, "#sessions button"), "Show all 18");
     assert_eq!(text(&mut browser, "#routes .more span"), "3 of 20 need attention.");
