@@ -98,7 +98,7 @@ impl Site {
     async fn wait_for_silence(&self) -> Value {
         self.wait("a problem", async || !self.problems().await.is_empty()).await;
         let [problem] = <[Value; 1]>::try_from(self.problems().await).unwrap();
-        assert_eq!(problem["kind"], "destination-silent");
+        assert_eq!(problem["kind"], "destination-silent", "{problem}");
         problem
     }
 
@@ -263,6 +263,8 @@ async fn at_a_quota_the_oldest_copies_are_dropped_and_the_route_goes_on() {
             site.publish(first..first + 20).await;
         }
         site.wait("the copies fit", async || site.depth(SENT) < 160).await;
+        // So small a store can fill up before the copies are dropped, which the route reports for some seconds.
+        site.wait("the route is ready", async || site.bridge.report().ready).await;
         assert!(site.wait_for_silence().await["effect"].as_str().unwrap().contains("had no room for"));
         let kept = site.depth(SENT);
         assert!(kept > 80, "{kept}");
